@@ -44,7 +44,7 @@ class NodeTests(SynchronousTestCase):
         refused = [problem("refused", each) for each in (2, 3)]
         (found,) = told(*ALONE, leader=None, peer_problems=refused)
         survivor = without_leader(answer(1, *ALONE, peer_problems=refused), NO_LEADER)
-        connection = "connection refused: nobody listens there"
+        connection = "connection refused: nothing is listening there"
         others = [evolve(dead(each), detail=connection, named=False) for each in (2, 3)]
         self.assertEqual([found], findings((survivor, *others)))
         self.assertEqual(found.kind, Kind.NO_QUORUM)

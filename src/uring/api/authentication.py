@@ -97,7 +97,7 @@ class Failures:
         if count < limit:
             return Unauthorized("the token is wrong or was removed")
         if count == limit:
-            _log.warn("many wrong tokens come from {address!r}", address=address)
+            _log.warn("many invalid tokens are coming from {address!r}", address=address)
         return TooManyFailures(
             "too many wrong tokens came from this address; wait before you try again",
             max(1, round(since + seconds - now)),

@@ -34,7 +34,7 @@ _log = Logger(namespace="uring.http")
 _NO_SOCKET = UpgradeRequired("this path is a WebSocket; connect to ws://HOST:PORT/uring")
 _NO_CERTIFICATE = Forbidden(
     "without a client certificate, this port serves only /livez and /readyz; connect by TLS with "
-    "a certificate of the authority in --client-ca"
+    "a certificate signed by the CA in --client-ca"
 )
 
 

@@ -110,7 +110,7 @@ class EtcdClient:
             self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(other.revision))
             return ""
         except UringError as error:
-            reason = f"the role admin and nodes of uring are needed to raise it ({error})"
+            reason = f"raising it requires uring nodes and the admin role ({error})"
         with suppress(UringError):  # the last known revision is good enough for a warning
             self._transact(())
         if self.revision < other.revision and (self.is_engine or other.is_engine):
@@ -130,7 +130,7 @@ def _parse_plain(address: str) -> EtcdAddress:
     place = re.sub(r"(?i)\bhttps?://", lambda scheme: scheme[0].lower(), place)
     parts = place.split(",")
     if len({each.startswith(SECURE) for each in parts}) > 1:
-        raise ValueError("either all endpoints of an address begin with https://, or none")
+        raise ValueError("use https:// for all endpoints of an address, or for none")
     hosts = ",".join(
         each.removeprefix(SECURE).removeprefix("http://").rstrip("/") for each in parts
     )

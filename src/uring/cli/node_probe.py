@@ -152,7 +152,7 @@ def _classify(error: UringError) -> tuple[Outcome, str]:
     if isinstance(error, errors.Unauthorized | errors.Forbidden | errors.TooManyFailures):
         return Outcome.UNAUTHORIZED, text
     if isinstance(cause, ConnectionRefusedError):
-        return Outcome.REFUSED, "connection refused: nobody listens there"
+        return Outcome.REFUSED, "connection refused: nothing is listening there"
     if isinstance(error, TlsFailed | errors.TlsRequired):
         return Outcome.TLS, text
     if isinstance(error, errors.Overloaded) and _FULL in text:

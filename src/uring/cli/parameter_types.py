@@ -75,7 +75,7 @@ def _parse_data(text: str) -> Any:
     try:
         return msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError) as error:
-        raise ValueError(f"this is not JSON ({error}); a text needs quotes: '\"text\"'") from None
+        raise ValueError(f"this is not JSON ({error}); a string needs quotes: '\"text\"'") from None
 
 
 class UserPath(click.Path):

@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 NO_CLUSTER = """\
 no cluster was found on this machine.
-To start one, run "uring up".  To use another one, name a node of it: --endpoint HOST:PORT, or set
-the variable URING_ENDPOINTS."""
+To start one, run "uring up".  To use another one, name one of its nodes: --endpoint HOST:PORT, or
+set the variable URING_ENDPOINTS."""
 
 
 class Source(NamedTuple):
@@ -130,7 +130,7 @@ class Settings:
         found = local_cluster.clusters()
         if len(found) > 1:
             text = (
-                f'uring: {len(found)} clusters of "uring up" are running; using the one at '
+                f'uring: {len(found)} "uring up" clusters are running; using the one at '
                 f"{found[0].endpoints[0]} ({found[0].data}).  To choose another, use --endpoint."
             )
             click.echo(printable(text), err=True)
@@ -183,8 +183,8 @@ class Settings:
 
         if self.withholds_token(self.endpoints):
             return (
-                "The token of the settings file is only for its endpoints, and for nodes that its "
-                "ca verifies; for others, use --token-file or URING_TOKEN"
+                "The settings file's token is sent only to that file's endpoints and to nodes "
+                "that its ca verifies; for others, use --token-file or URING_TOKEN"
             )
         if has_token_variable() and not (self._token_origin()[0] or token_in_environment()):
             return "URING_TOKEN or URING_TOKEN_FILE is empty; give it a value, or unset it"

@@ -36,6 +36,6 @@ def read(options: Mapping[str, str]) -> dict[str, Default]:
             raise file.error(key, f"there is no option {quoted(key)}{advice}")
         parts = value if isinstance(value, list) else [value]
         if any(isinstance(each, bool) or not isinstance(each, str | int) for each in parts):
-            raise file.error(key, f"{key}: write a text or a number")
+            raise file.error(key, f"{key}: must be a string or a number")
         found[name] = Default(",".join(map(str, parts)), str(file.error(key, key)))
     return found

@@ -81,7 +81,7 @@ class FormerLeases:
         except Unavailable:
             raise
         except OutcomeUnknown as error:
-            raise Unavailable(f"no node has answered: {error}") from error
+            raise Unavailable(f"no node responded: {error}") from error
         except UringError as error:  # usually, it has expired
             self._runtime.log.debug("could not revoke a previous lease: {error}", error=error)
         self._leases.pop(lease, None)

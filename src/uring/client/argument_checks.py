@@ -50,8 +50,8 @@ def encode_data(data: Any) -> bytes:
         encoded = json_text.encode(data)
     except InvalidType:
         raise InvalidType(
-            "data must be JSON: dictionaries, lists, texts, finite numbers, True, False and None; "
-            f"{data!r:.100} is not"
+            "data must be JSON: dictionaries, lists, strings, finite numbers, True, False and "
+            f"None; {data!r:.100} is not"
         ) from None
     if len(encoded) > DATA_BYTES_MAX:
         raise InvalidValue(

@@ -215,9 +215,9 @@ def _prepare_etcd(runtime: Runtime, given: Configuration) -> Callable[[], Transp
         from uring.client.etcd.transport import prepare
     except ModuleNotFoundError as error:
         raise ImportError(
-            "an etcd:// address needs the whole package uring, and only the client is "
-            "installed; install uring from its repository or its wheel, or use nodes that "
-            "store their data in etcd (twist uring --engine etcd://...)"
+            "an etcd:// address needs the full uring package, but only the client is installed; "
+            "install uring from its repository or its wheel, or use nodes that store their data "
+            "in etcd (twist uring --engine etcd://...)"
         ) from error
     return prepare(runtime, given)
 

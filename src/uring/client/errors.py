@@ -60,7 +60,7 @@ def parsing(answer: object, expected: str) -> Iterator[None]:
     try:
         yield
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        raise ProtocolError(f"the answer is not {expected}: {answer!r:.200}") from error
+        raise ProtocolError(f"the response is not {expected}: {answer!r:.200}") from error
 
 
 def field(found: Any, name: str) -> Any:

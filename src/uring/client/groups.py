@@ -89,7 +89,7 @@ class Member:
         Returns this member.  Raises UringError if it cannot join.
         """
         if self._session is not None and self._session.error is None:
-            raise RuntimeError("this member is in the group already; call join() again")
+            raise RuntimeError("this member has already joined the group; call join() again")
         session = self._session = self._new_session()
         self._in_loop = self._runtime.threadsafe()
         try:

@@ -45,12 +45,12 @@ def check_health(context: Context) -> Health:
 
 def _problems(state: LoopState, now: float) -> Iterator[str]:
     if (outage := state.transport.outage) and now < outage[0] + OUTAGE_SECONDS:
-        yield f"no node answers: {outage[1]}"
+        yield f"no node is responding: {outage[1]}"
     for title, error in list(state.failures.items()):
         yield f"the worker for {title} has stopped: {error}"
     for each in list(state.workers):
         if isinstance(each, Service) and each._is_blocked:
-            yield f"the worker for {each._title} waits for jobs that ignore their time limit"
+            yield f"the worker for {each._title} is waiting for jobs that ignore their time limit"
     for session in list(state.resources):
         if isinstance(session, JobSession) and session.error is None and session.clock.ahead:
             yield f"this machine's clock is {session.clock.ahead} s ahead of the cluster's"

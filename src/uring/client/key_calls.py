@@ -104,7 +104,9 @@ class KeyCalls:
         if lease:
             fields["lease"] = check_number("lease", lease)
         if absent and check_flag("absent", absent) and revision:
-            raise InvalidValue("a key cannot be absent and have a revision; leave one of them out")
+            raise InvalidValue(
+                "a key cannot be absent and have a revision; specify only one of these conditions"
+            )
         if absent or revision is not None:
             fields["if_revision"] = check_number("revision", revision or 0)
         return (await self._write("Put", fields)).expect(200, 201).data

@@ -194,14 +194,14 @@ class HeldLease:
                 if self.seconds_left:  # otherwise, ``is_held`` may have been False already
                     self._renewed(sent_at)
         except NotFound:
-            reason = "the lease has ended"
+            reason = "the lease expired or was revoked"
         except (UringError, TimeoutError) as error:
-            self.runtime.log.info("a lease is not renewed: {error}", error=error)
+            self.runtime.log.info("could not renew a lease: {error}", error=error)
             interval /= 4
         except self.runtime.Cancelled:
             raise
         except Exception as error:
-            self.runtime.log.failure("a lease is not renewed any more")
+            self.runtime.log.failure("stopped renewing a lease after an unexpected error")
             reason = f"renewing it failed: {error}"
         if self._renewing is None:
             return

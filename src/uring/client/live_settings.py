@@ -188,8 +188,8 @@ class Settings(Mapping[str, Decoded]):
         if self._following is not None and isinstance(self._following.error, UringError):
             return self._following.error.with_traceback(None)
         return RuntimeError(
-            "settings are read within `with`, after start(), or with lazy=True in the blocking "
-            "client"
+            "settings can be read only inside `with`, after start(), or with lazy=True in the "
+            "blocking client"
         )
 
     def _loading(self) -> Awaitable[object] | None:
@@ -249,7 +249,7 @@ class Settings(Mapping[str, Decoded]):
                     # The first result does not name what was deleted since an earlier watch.
                     self._apply(keys, {*changed, *self._stored.keys() - keys.keys()})
         except UringError as error:
-            text = "the settings {prefix} are not followed any more: {error}"
+            text = "stopped watching the settings {prefix}: {error}"
             self._runtime.log.warn(text, prefix=self._prefix, error=error)
             raise
         finally:

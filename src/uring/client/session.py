@@ -133,7 +133,7 @@ class Session:
                     raise
                 self._is_published = False
                 if not has_failed:
-                    text = "this process waits for the cluster to register in {folder}: {error}"
+                    text = "this process cannot register in {folder} yet and will retry: {error}"
                     self.runtime.log.warn(text, folder=self._folder, error=error)
                 has_failed = True
             # Further changes of the value are then stored together.
@@ -160,7 +160,7 @@ class Session:
         try:
             done = await self.calls.txn(then=[put_op(*own_key, lease.id)], repeatable=True)
         except Conflict:
-            self.lose_lease("the lease has ended")
+            self.lose_lease("the lease expired or was revoked")
             return
         lease.own_key = own_key
         if self.lease is lease and not self.registered_at:
@@ -177,7 +177,7 @@ class Session:
         lease, self.lease, self.registered_at = self.lease, None, 0
         if lease is not None:
             if self.error is None:
-                text = "this process registers in {folder} again: {reason}"
+                text = "this process is registering in {folder} again: {reason}"
                 self.runtime.log.warn(text, folder=self._folder, reason=reason)
                 lease.discard()
             lease.stop()
@@ -195,4 +195,4 @@ class Session:
 
     def _check_key(self) -> None:
         if 0 < self.registered_at <= self.revision and self.key not in self.keys:
-            self.lose_lease("the lease has ended")
+            self.lose_lease("the lease expired or was revoked")

@@ -62,5 +62,5 @@ def as_list(name: str, elements: Sequence[Mapping[str, Any]]) -> list[Mapping[st
     Raises InvalidType if the caller passed a single element instead of a sequence.
     """
     if isinstance(elements, dict | str):
-        raise InvalidType(f"{name} must be a list; write {name}=[...] also for one element")
+        raise InvalidType(f"{name} must be a list; write {name}=[...] even for one element")
     return list(elements)

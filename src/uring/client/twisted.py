@@ -12,7 +12,7 @@ try:
     from uring.runtime.twisted import TwistedRuntime
 except ModuleNotFoundError as error:
     raise ImportError(
-        "uring.client.Client needs Twisted, which comes with the whole package uring; without it, "
+        "uring.client.Client needs Twisted, which comes with the full uring package; without it, "
         "import Client from uring.client.sync or uring.client.asyncio"
     ) from error
 

@@ -24,7 +24,7 @@ def check_value(value: Any) -> Any:
     if not isinstance(value, str | bytes | bytearray | memoryview):
         raise InvalidType(
             f"a value must be str or bytes, not {type(value).__name__}; convert it, for example "
-            "by str() or json.dumps()"
+            "with str() or json.dumps()"
         )
     return value
 

@@ -25,7 +25,7 @@ CLOCK_SECONDS = 2.0
 HERE = "this machine"
 
 _CONNECTION_ERRORS = {
-    "refused": (Outcome.REFUSED, "connection refused: nobody listens there"),
+    "refused": (Outcome.REFUSED, "connection refused: nothing is listening there"),
     "unreachable": (Outcome.UNREACHABLE, "it cannot be reached"),
 }
 """Outcome and detail of a probe, by the code of a node's problem with a peer."""

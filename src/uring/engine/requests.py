@@ -49,7 +49,7 @@ async def update(
         (result,) = await write(engine, txn)
         if result.succeeded:
             return txn, result
-    raise Overloaded("these keys change too often at the moment; try again later")
+    raise Overloaded("these keys are changing too often; try again later")
 
 
 def _answer(answers: Deferred[Sequence[Any]], results: Sequence[Any]) -> None:

@@ -250,7 +250,7 @@ class EtcdEngine(WithoutMembers):
     ) -> None:
         """Pass ``count`` answers to ``done``."""
         if self._under_way >= REQUESTS_MAX:
-            problem = Overloaded("too many requests wait for etcd; try again later")
+            problem = Overloaded("too many requests are waiting for etcd; try again later")
             done([problem] * count)
             return
 

@@ -177,7 +177,7 @@ class EtcdWatch:
                 if self.watch.read_snapshot is None:
                     self.end(Overloaded("the next changes are no longer kept"))
             except (CallFailed, Refusal, UringError) as error:
-                self._runtime.log.debug("a watch begins again: {error}", error=error)
+                self._runtime.log.debug("restarting a watch: {error}", error=error)
                 pause = PAUSE_SECONDS if self._may_ask else pause
                 if isinstance(error, Refusal) and error.says(errors.PERMISSION_DENIED):
                     self.end(error.to_error())

@@ -136,7 +136,7 @@ def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
     """Open the old files.  ``converting/`` is removed afterwards unless step 2 was done."""
     if (path / JOURNAL).exists() or (path / DATABASE).exists():
         raise DirectoryError(
-            f"{path}: has the files of format 1 ({LOG}, {STATE}) and of the present format "
+            f"{path}: has the files of format 1 ({LOG}, {STATE}) and of the current format "
             f"({JOURNAL}, {DATABASE}); move those that you do not want to another directory"
         )
     if (path / ORIGINAL).exists() and any((path / ORIGINAL).iterdir()):

@@ -116,7 +116,7 @@ def read_secret(path: PathName, name: str) -> str:
     try:
         return read_text(path, name, SECRET_BYTES_MAX).strip("\n")
     except UnreadableError as error:
-        cause = f"names no file that can be read ({error.cause}); it takes a path, never the secret"
+        cause = f"is not a readable file ({error.cause}); it takes a path, never the secret"
         raise UnreadableError(name, cause) from None
 
 

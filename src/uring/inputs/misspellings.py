@@ -38,7 +38,7 @@ _SHOWN_MAX = 60
 def unknown_variables(names: Iterable[str]) -> dict[str, str]:
     """Return a warning for each ``URING_`` variable that has no effect, without its value."""
     return {
-        name: f"the variable {quoted(name)} is unknown, and ignored{suggestion(name, VARIABLES)}"
+        name: f"the variable {quoted(name)} is unknown and is ignored{suggestion(name, VARIABLES)}"
         for name in sorted(names)
         if name.upper().startswith(PREFIX)
         and name not in VARIABLES

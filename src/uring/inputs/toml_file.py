@@ -15,9 +15,9 @@ FOLDER = "${config_dir}"
 _PLACE = re.compile(r"(?s)(.*) \(at (?:line (\d+), column (\d+)|end of document)\)")
 _HINTS = (
     (re.compile("[\u2018\u2019\u201c-\u201e]"), 'use straight quotes, such as "text"'),
-    (re.compile("\u00a0"), "replace the no-break space by a space"),
-    (re.compile(r'"[^"]*\\'), "put a text with backslashes in single quotes"),
-    (re.compile(r"""^\s*[\w-]+\s*=\s*[^\s"'\[{#][^"']*$"""), 'put a text in quotes, such as "1h"'),
+    (re.compile("\u00a0"), "replace the no-break space with a space"),
+    (re.compile(r'"[^"]*\\'), "put a string with backslashes in single quotes"),
+    (re.compile(r"""^\s*[\w-]+\s*=\s*[^\s"'\[{#][^"']*$"""), 'put strings in quotes, such as "1h"'),
     (re.compile(r"^\s*[\w-]+\s*:"), "write NAME = VALUE"),
 )
 """Usual mistakes in a line that cannot be parsed."""

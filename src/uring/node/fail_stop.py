@@ -51,7 +51,7 @@ class Runner:
         except StoreFailed as problem:
             self._stop(f"the store has failed: {problem}; {DISK_REMEDY}")
         except Exception as error:
-            self.log.failure("the node cannot go on")
+            self.log.failure("the node cannot continue")
             self._stop(f"{type(error).__name__}: {error}")
 
     def run_in_thread(self, thread: Thread, job: Job, what: str, then: Callable[[], None]) -> None:

@@ -59,7 +59,7 @@ class Leadership:
         if not context.runner.is_running or not context.settings.lost_leader:
             return
         if peer == context.raft.leader_id:
-            context.log.info("the process of leader {leader} has ended", leader=peer)
+            context.log.info("the process of leader {leader} has exited", leader=peer)
             self._lost_leader, self._lost_term = peer, context.raft.term
             context.raft.forget_leader()
             context.schedule_turn()
@@ -89,14 +89,14 @@ class Leadership:
         since = context.disk.busy_since()
         if since is None or now - since <= context.settings.election:
             if faults.pop("disk", None):
-                context.log.warn("the disk answers again")
+                context.log.warn("the disk is responding again")
             return False
         if "disk" not in faults:
-            faults["disk"] = "a write to the disk has not finished within an election time-out"
+            faults["disk"] = "a write to the disk has not finished within an election timeout"
             context.log.error("disk stalled: {reason}", reason=faults["disk"])
         if context.raft.is_leader:
             context.raft.step_down()
-            context.log.error("leadership given up: the disk does not answer")
+            context.log.error("gave up leadership: the disk is not responding")
         return True
 
     def stop(self) -> None:

@@ -169,7 +169,7 @@ class Node(Components):
         measures.reactor_delay.observe(delay)
         measures.recent_delays.observe(delay, now)
         if gap > settings.election / 2:
-            context.log.warn("the process stood still for {gap:.2f} s", gap=gap)
+            context.log.warn("the process stalled for {gap:.2f} s", gap=gap)
         self._tick_call = context.clock.callLater(settings.tick, context.runner.guard, self._tick)
         if not self.leadership.is_disk_stalled(now):
             self.raft.tick()

@@ -272,7 +272,9 @@ class SnapshotTransfers:
                 self._read(outgoing, outgoing.position, outgoing.offset)
         incoming = self._incoming
         if incoming and not incoming.writing and now - incoming.received > 2 * PATIENCE_SECONDS:
-            self.context.log.warn("the rest of a snapshot has not arrived; its start is removed")
+            self.context.log.warn(
+                "the rest of a snapshot has not arrived; discarding the received part"
+            )
             self._abandon()
 
     def held_from(self, now: float) -> int:

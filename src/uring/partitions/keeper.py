@@ -155,7 +155,7 @@ class Keeper:
             try:
                 await self._assign(name)
             except UringError as error:
-                self._log.debug("{name} is assigned later: {error}", name=name, error=error)
+                self._log.debug("will retry assigning {name}: {error}", name=name, error=error)
                 self._later[name] = 0.0
             except Exception:
                 self._log.failure("the partitions {name} cannot be assigned", name=name)
@@ -216,7 +216,7 @@ class Keeper:
         measures.partition_crashes[name] += len(done.crashes.new)
         for part in done.crashes.suspects.new_aside:
             self._log.warn(
-                "partition {part} of {name} is set aside, because its work ends its workers",
+                "partition {part} of {name} is set aside, because it crashes its workers",
                 part=part,
                 name=name,
             )

@@ -32,7 +32,7 @@ def parse(text: str) -> tuple[str, int]:
     """Return the host, without brackets, and the port.  Raises ValueError."""
     match = _HOST_PORT.fullmatch(text)
     if match is None or int(match[2]) > 65535:
-        raise ValueError(f"{text!r} is no address; write host:port, for example 127.0.0.1:8080")
+        raise ValueError(f"{text!r} is not an address; use host:port, for example 127.0.0.1:8080")
     return match[1].strip("[]"), int(match[2])
 
 
@@ -171,7 +171,8 @@ def advertised(text: str) -> str:
     host, port = _host_and_port(text) or ("", 0)
     if host in _LOOPBACK or not port:
         raise ValueError(
-            f"other nodes cannot dial {text!r}; say how they reach this one: --advertise HOST:PORT"
+            f"other nodes cannot connect to {text!r}; specify how they reach this node: "
+            "--advertise HOST:PORT"
         )
     return format_address(host, port)
 
@@ -189,6 +190,6 @@ def client_url(text: str, address: str, is_tls: bool) -> str:
     """
     host, port = _host_and_port(text) or ("", 0)
     if not port:
-        raise ValueError(f"{text!r} has no port that clients can be told; write HOST:PORT")
+        raise ValueError(f"{text!r} has no port to advertise to clients; write HOST:PORT")
     host = parse(address)[0] if host in _LOOPBACK else host
     return f"{'https' if is_tls else 'http'}://{format_address(host, port)}"

@@ -242,7 +242,7 @@ class PeerConnection(Protocol):
         if self._proven is not None:
             self._authenticated(self.claims)
         else:
-            self._refuse(HelloRefused("secret", "it has not the secret of this node's peers"))
+            self._refuse(HelloRefused("secret", "its peer secret differs from this node's"))
 
     def _authenticated(self, hello: Hello) -> None:
         """Check the content of the hello, which is now authenticated."""

@@ -19,8 +19,8 @@ LOGGED_MAX = 1000
 
 _TEXTS = {
     "closed": "connection with {where} closed: {reason}",
-    "refused": "{where} cannot be reached, trying on: {reason}",
-    "unreachable": "{where} cannot be reached, trying on: {reason}",
+    "refused": "{where} cannot be reached, still retrying: {reason}",
+    "unreachable": "{where} cannot be reached, still retrying: {reason}",
 }
 """The log messages by code; those of other codes say which side has refused the other."""
 

@@ -58,8 +58,8 @@ class Secret:
     def __attrs_post_init__(self) -> None:
         if len(self._key) < SECRET_BYTES_MIN:
             raise ValueError(
-                f"the secret of the peers has {len(self._key)} bytes; at least {SECRET_BYTES_MIN} "
-                "are needed, for example those of: openssl rand -base64 32"
+                f"the peer secret has {len(self._key)} bytes; at least {SECRET_BYTES_MIN} are "
+                "needed, for example from: openssl rand -base64 32"
             )
 
     def for_dialling(self, address: str) -> Secret:

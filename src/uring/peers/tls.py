@@ -35,7 +35,7 @@ _PROBLEMS = {
     9: "is not valid yet",
     10: "has expired",
     18: "is self-signed",
-    **dict.fromkeys((19, 20, 21), "is of an unknown authority"),
+    **dict.fromkeys((19, 20, 21), "is signed by an unknown authority"),
     23: "is revoked",
     26: "is not meant for this use",
 }
@@ -137,7 +137,7 @@ def _certificates(pem: bytes) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
-        raise ValueError("it holds no valid certificate in the format PEM") from None
+        raise ValueError("it holds no valid PEM certificate") from None
 
 
 def _private_key(pem: bytes) -> Any:
@@ -147,7 +147,7 @@ def _private_key(pem: bytes) -> Any:
     except TypeError:
         raise ValueError("the key is encrypted; decrypt it with `openssl pkey`") from None
     except ValueError:
-        raise ValueError("it holds no valid private key in the format PEM") from None
+        raise ValueError("it holds no valid PEM private key") from None
 
 
 def _reason(error: BaseException | None) -> str:
@@ -211,7 +211,7 @@ class PeerTls:
         def verify(connection: Any, shown: Any, number: int, depth: int, is_good: int) -> bool:
             if not is_good:
                 subject = shown.to_cryptography().subject.rfc4514_string()
-                problem = _PROBLEMS.get(number, f"is not believed (OpenSSL's reason {number})")
+                problem = _PROBLEMS.get(number, f"is not trusted (OpenSSL's reason {number})")
                 connection.certificate_problem = f"the certificate of {subject[:200]} {problem}"
             return bool(is_good)
 
@@ -238,7 +238,7 @@ class PeerTls:
             return None
         text = _reason(reason.value)
         if "alert" in text:
-            return f"the other side does not believe this node's certificate ({text})"
+            return f"the other side does not trust this node's certificate ({text})"
         if "peer did not return a certificate" in text:
             return "the other side has no certificate"
         if "wrong version" in text or "packet length" in text:

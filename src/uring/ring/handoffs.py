@@ -54,7 +54,7 @@ def finish(ring: Ring, vnode: int, lease: int, joined: int) -> Txn | None:
     if source != name:
         raise Conflict(f"{name!r} does not own vnode {vnode}, but {source!r} does")
     if ring.worker_revisions.get(target) != joined:
-        raise Conflict(f"{target!r} has restarted, or the vnode was assigned anew; send it again")
+        raise Conflict(f"{target!r} has restarted, or the vnode was reassigned; send it again")
     return Txn(
         (ring.is_unchanged(), ring.is_worker(name), ring.is_worker(target)),
         (Put(ring.key("moved", str(vnode)), encode_moved(slot, name, target)),),

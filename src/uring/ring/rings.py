@@ -54,7 +54,7 @@ class Rings:
                 (result,) = await write(self.engine, txn)
                 if result.succeeded:
                     return
-            raise Overloaded("the ring changes too often at the moment; try again later")
+            raise Overloaded("the ring is changing too often; try again later")
 
     # -- changes -----------------------------------------------------------------------------------
 
@@ -103,7 +103,7 @@ class Rings:
                 raise Conflict("the ring has changed since the plan was made; make a new plan")
             found = plans.plan(ring, change)
             if found.digest != digest:
-                raise Conflict("the plan does not match the present ring; make a new plan")
+                raise Conflict("the plan does not match the current ring; make a new plan")
             return plans.commit(found, plans.PLAN)
 
         await self.change(work)
@@ -161,7 +161,7 @@ class Rings:
 
             def work(ring: Ring) -> Txn:
                 if node.name in ring.workers:
-                    raise Conflict(f"another process takes part as {node.name!r}; use another name")
+                    raise Conflict(f"another process has joined as {node.name!r}; use another name")
                 return handoffs.join(ring, node, worker, add)
 
             await self.change(work)

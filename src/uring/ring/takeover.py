@@ -46,7 +46,7 @@ class TakeOver:
                     if found := ended & self._ended:
                         await rings.take_over(found, self._name)
             except Exception as error:  # also if a newer release, or a copy, has stored the keys
-                self._log.info("vnodes are taken over later: {error}", error=error)
+                self._log.info("will retry taking over vnodes: {error}", error=error)
         self._ended, self._engine.measures.unserved_vnodes = ended, unserved
 
     async def _read_nodes(self) -> Ring:

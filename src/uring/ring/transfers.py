@@ -57,9 +57,9 @@ class Transfers:
         for name in (new.source, new.target):
             count = sum(name in (each.source, each.target) for each in present)
             if count >= self.limits.per_node:
-                raise Overloaded(f"{name!r} has {count} hand-offs already; try again later")
+                raise Overloaded(f"{name!r} has {count} handoffs already; try again later")
         if len(present) >= self.limits.in_all:
-            raise Overloaded(f"there are {len(present)} hand-offs already; try again later")
+            raise Overloaded(f"there are {len(present)} handoffs already; try again later")
 
 
 async def read_transfers(rings: Rings, stale: bool = False) -> Transfers:
@@ -101,7 +101,7 @@ async def begin(rings: Rings, vnode: int, lease: int) -> None:
         (result,) = await write(rings.engine, Txn(unchanged, (put,)))
         if result.succeeded:
             return
-    raise Overloaded("many hand-offs begin at the moment; try again later")
+    raise Overloaded("too many handoffs are starting; try again later")
 
 
 async def finish(rings: Rings, vnode: int, lease: int, began: int) -> None:
@@ -111,7 +111,7 @@ async def finish(rings: Rings, vnode: int, lease: int, began: int) -> None:
     def work(ring: Ring) -> Txn:
         txn = handoffs.finish(ring, vnode, lease, transfer.joined)
         if txn is None:
-            raise Conflict("the vnode was assigned anew; cancel the hand-off")
+            raise Conflict("the vnode was reassigned; cancel the handoff")
         return Txn((*txn.compares, _began(vnode, began)), (*txn.then, DeleteRange(_key(vnode))))
 
     await rings.change(work)
@@ -128,7 +128,7 @@ async def cancel(rings: Rings, vnode: int, lease: int, began: int) -> None:
         raise Conflict(_ENDED)
 
 
-_ENDED = "this hand-off is not under way any more; begin again"
+_ENDED = "this handoff is no longer in progress; start again"
 
 
 async def _under_way(rings: Rings, vnode: int, lease: int, began: int) -> Transfer:

@@ -277,7 +277,7 @@ class Runtime(ABC):
         running = work(holder)
         if not hasattr(running, "__await__"):
             raise TypeError(
-                f"{work!r} must be an `async def` function; run blocking code by `await "
+                f"{work!r} must be an `async def` function; run blocking code with `await "
                 "to_thread(...)` within one, or use uring.client.sync"
             )
         return running
@@ -291,7 +291,7 @@ class Runtime(ABC):
 
         def ended(result: Any, error: BaseException | None) -> None:
             if error is not None and not isinstance(error, self.Cancelled | GeneratorExit):
-                self.log_error("a task of the client has failed", error)
+                self.log_error("a client task failed", error)
 
         return _Cancel(self.drive(work, ended))
 

@@ -56,7 +56,7 @@ class OwnCertificateExpired(CertificateRefused):
     code = "own_certificate_expired"
 
 
-_NO_MEMBER = "no member of etcd can be reached"
+_NO_MEMBER = "no etcd member can be reached"
 _REASONS = {
     "ConnectionRefusedError": "connection refused",
     "DNSLookupError": "unknown host name",
@@ -130,12 +130,12 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
         alert = reason.lower().replace("_", " ").partition("alert ")[2]
         kind = OwnCertificateExpired if "expired" in alert else CertificateRefused
         return kind(
-            f"{endpoint} requires a valid client certificate of its authority ({alert}); specify "
+            f"{endpoint} requires a valid client certificate signed by its CA ({alert}); specify "
             "one with its key (cert=FILE, key=FILE; --cert FILE --key FILE)"
         )
     if "wrong version" in reason.lower().replace("_", " ") or "RECORD_LAYER" in reason:
         address = endpoint.removeprefix(SECURE)
-        return TlsNotSpoken(f"{address} does not speak TLS; leave https:// out")
+        return TlsNotSpoken(f"{address} does not speak TLS; remove https://")
     return TlsFailed(
         f"TLS with {endpoint} failed ({reason}); if the certificate is not trusted, specify the "
         "file of the authority that signed it (ca=FILE, --ca FILE)"

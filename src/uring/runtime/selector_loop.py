@@ -118,7 +118,7 @@ class SelectorLoop:
             try:
                 self._ready.popleft()()
             except Exception:
-                self._log.failure("a callback of the client has failed")
+                self._log.failure("a client callback failed")
 
     def is_caller(self) -> bool:
         """Tell whether the present thread must not wait, because the loop needs it.
@@ -157,7 +157,7 @@ class SelectorLoop:
         deadline = monotonic() + timeout
         while not ended.acquire(blocking=False) and monotonic() < deadline:
             if monotonic() > self._gives_up_at:
-                raise RuntimeError("the program is ending, and cannot wait for the client any more")
+                raise RuntimeError("the program is exiting and can no longer wait for the client")
             if self._lacks_thread:
                 self.call(partial(self._dispatch, self._select(_POLL_SECONDS)))
             else:
@@ -291,7 +291,7 @@ class SelectorLoop:
             try:
                 key.data(mask)
             except Exception:
-                self._log.failure("a connection of the client has failed")
+                self._log.failure("a client connection failed")
         now = monotonic()
         while (due := self._next_timer()) is not None and due <= now:
             self._ready.append(_Firing(heapq.heappop(self._timers)[2]))

@@ -36,7 +36,7 @@ def _trusting(file: str) -> ssl.SSLContext:
         try:
             return ssl.create_default_context(cafile=path)
         except ssl.SSLError:
-            raise InputError(file, "has no valid certificate in the format PEM") from None
+            raise InputError(file, "contains no valid PEM certificate") from None
 
 
 def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
@@ -51,7 +51,7 @@ def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
         except ssl.SSLError as error:
             _trusting(certificate)  # raises if the problem is in this file
             if b"PRIVATE KEY" not in read_pem(key):
-                cause = "has no private key in the format PEM; name its file (key=, --key)"
+                cause = "contains no PEM private key; name its file (key=, --key)"
             else:
                 cause = f"cannot be used as the key of {certificate} ({error.reason or 'damaged'})"
             raise InputError(key, cause) from None

@@ -52,7 +52,7 @@ def create(data_dir: Path) -> str:
     Raises TokenFileError, OSError.
     """
     if not has_data(data_dir):
-        raise TokenFileError(f"{data_dir}: no data directory of a node; add --data-dir DIR")
+        raise TokenFileError(f"{data_dir}: not a node's data directory; add --data-dir DIR")
     name, secret = tokens.new_id_and_secret()
     path, partial = data_dir / FILE, data_dir / f"{FILE}.new"
     partial.unlink(missing_ok=True)
@@ -80,7 +80,7 @@ def read(data_dir: Path) -> Token | None:
                 raise ValueError("other users can write to it")
             content = msgspec.json.decode(file.read(FILE_BYTES_MAX), type=_Content)
         if not is_id(content.id):
-            raise ValueError("it has no ID of a token")
+            raise ValueError("it contains no token ID")
     except FileNotFoundError:
         return None
     except (OSError, ValueError) as problem:

@@ -17,7 +17,8 @@ def initial_members(text: str) -> dict[int, str]:
         found = _MEMBER.fullmatch(entry)
         if found is None or not _is_address(found[2]):
             raise ValueError(
-                f"--initial-cluster: {entry!r} is no member; write 1=HOST:PORT,2=HOST:PORT,..."
+                f"--initial-cluster: {entry!r} is not a valid member; use "
+                "1=HOST:PORT,2=HOST:PORT,..."
             )
         if int(found[1]) in members or found[2] in members.values():
             raise ValueError(f"--initial-cluster: the ID or the address of {entry!r} occurs twice")
@@ -37,7 +38,7 @@ def initial_peers(text: str, node_id: int, bootstrap: bool) -> list[str]:
     """Return the addresses of the other members in --initial-cluster.  Raises ValueError."""
     members = initial_members(text)
     if bootstrap:
-        raise ValueError("--initial-cluster chooses the first node itself; leave --bootstrap out")
+        raise ValueError("--initial-cluster chooses the first node itself; omit --bootstrap")
     if node_id not in members:
         raise ValueError(
             f"--initial-cluster has no member with --id={node_id}; for a node that is added later, "

@@ -119,10 +119,10 @@ def _arguments(kind: Kind, name: str, value: Any, source: str, line: int = 0) ->
     elif kind is Kind.LIST:
         texts = split_list(value) if isinstance(value, str) else value
         if not isinstance(texts, list) or not all(isinstance(each, str) for each in texts):
-            raise InputError(source, f'{name}: write a list of texts, such as ["a", "b"]', line)
+            raise InputError(source, f'{name}: must be a list of strings, such as ["a", "b"]', line)
         for each in texts:
             yield Argument(name, each, source, line)
     elif isinstance(value, bool) or not isinstance(value, str | int):
-        raise InputError(source, f"{name}: write a text or a number", line)
+        raise InputError(source, f"{name}: must be a string or a number", line)
     else:
         yield Argument(name, str(value), source, line)

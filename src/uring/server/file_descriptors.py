@@ -57,8 +57,8 @@ def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:
     left = max(1, descriptors - _reserved(descriptors) - PORTS * undecided)
     if left < wanted:
         _log.warn(
-            "clients may have {left} connections, not {wanted}: this process may open no more than "
-            "{descriptors} files (ulimit -n, or LimitNOFILE of systemd)",
+            "client connections are limited to {left} instead of {wanted}: this process may open "
+            "no more than {descriptors} files (ulimit -n, or systemd's LimitNOFILE)",
             left=left,
             wanted=wanted,
             descriptors=descriptors,
@@ -92,8 +92,8 @@ class Reserve:
         if self._clock.seconds() - self._warned >= WARNING_SECONDS:
             self._warned = self._clock.seconds()
             _log.warn(
-                "new connections are closed: this process is near its limit of {descriptors} open "
-                "files; raise it (ulimit -n, or LimitNOFILE of systemd)",
+                "closing new connections: this process is near its limit of {descriptors} open "
+                "files; raise it (ulimit -n, or systemd's LimitNOFILE)",
                 descriptors=self._descriptors,
             )
         return False

@@ -54,7 +54,7 @@ class Founder:
             self._failures[address] = answer
         elif answer.cluster_id if isinstance(answer, Hello) else answer.code == "instance":
             _log.warn(
-                "{address} belongs to a cluster; this node waits to be added", address=address
+                "{address} belongs to a cluster; this node is waiting to be added", address=address
             )
             self.bootstrap.stop()
             self.bootstrap.node.faults.pop("bootstrap", None)
@@ -84,7 +84,7 @@ def explain_waiting(node: Node, members: Mapping[int, str]) -> None:
         for node_id, address in members.items()
         if node_id != context.id and node_id not in context.mesh.connected()
     ]
-    text = f"node {context.id} waits until node {min(members)} founds the cluster"
+    text = f"node {context.id} is waiting for node {min(members)} to create the cluster"
     if missing:
         text += (
             f", and these nodes do not answer: {', '.join(missing)}; start them; if this node has "

@@ -87,8 +87,8 @@ def listening_address(option: str, text: str, example: str) -> str:
         parse(without_scheme(text))
     except ValueError:
         raise UsageError(
-            f"--{option}={quoted(text)} is no address: write {example}, [::1]:8080, "
-            "or an endpoint string such as tcp:8080:interface=127.0.0.1"
+            f"--{option}={quoted(text)} is not an address: use {example}, [::1]:8080, or an "
+            "endpoint string such as tcp:8080:interface=127.0.0.1"
         ) from None
     return without_scheme(text)
 
@@ -100,7 +100,7 @@ def reachable_address(option: str, text: str, example: str) -> str:
     except ValueError:
         host, port = "", 0
     if not port or host in ENDPOINT_KINDS | WILDCARDS:
-        raise UsageError(f"--{option}={quoted(text)} is no address of a node: write {example}")
+        raise UsageError(f"--{option}={quoted(text)} is not a node address: use {example}")
     return without_scheme(text)
 
 

@@ -263,8 +263,8 @@ class Options(usage.Options):
         """Allow requests from web pages at this origin, such as https://admin.example."""
         if not _ORIGIN.fullmatch(origin):
             raise usage.UsageError(
-                f"--allow-origin={origin!r} is no origin: write it as browsers do, for example "
-                "https://admin.example or http://localhost:3000, without a path"
+                f"--allow-origin={origin!r} is not an origin: write it as browsers send it, for "
+                "example https://admin.example or http://localhost:3000, without a path"
             )
         self["allow-origins"].append(origin)
 
@@ -278,9 +278,7 @@ class Options(usage.Options):
     def opt_allow_host(self, name: str) -> None:
         """Another host name that clients may use for this node; repeatable."""
         if not _HOST.fullmatch(name):
-            raise usage.UsageError(
-                f"--allow-host={name!r} is no host name: write it without a port"
-            )
+            raise usage.UsageError(f"--allow-host={name!r} is not a host name: omit the port")
         self["allow-hosts"].append(canonical(name))
 
     def opt_peer(self, addresses: str) -> None:
@@ -291,7 +289,7 @@ class Options(usage.Options):
     def _add_peer(self, address: str) -> None:
         if address.partition(":")[0] in ("ssl", "tls"):
             raise usage.UsageError(
-                f"--peer={address!r}: write HOST:PORT; TLS between nodes comes with --peer-ca"
+                f"--peer={address!r}: write HOST:PORT; for TLS between nodes, use --peer-ca"
             )
         if found := _TCP_CLIENT.fullmatch(address):
             address = f"{found[1]}:{found[2]}"
@@ -305,7 +303,7 @@ class Options(usage.Options):
         """Refuse arguments that are not options."""
         if words:
             raise usage.UsageError(
-                f"{quoted(words[0])} belongs to no option: write -p HOST:PORT for each peer"
+                f"{quoted(words[0])} does not belong to an option: use -p HOST:PORT for each peer"
             )
 
     def postOptions(self) -> None:
@@ -365,7 +363,8 @@ class Options(usage.Options):
         given = [name for name in _FOR_NODES if self[name]] + ["peer"] * bool(self["peers"])
         if given:
             raise usage.UsageError(
-                f"--{given[0]} is for nodes that store data themselves; leave it or --engine out"
+                f"--{given[0]} is for nodes that store data themselves; remove either that option "
+                "or --engine"
             )
 
     def _check_numbers(self) -> None:
@@ -377,13 +376,14 @@ class Options(usage.Options):
             )
         if self["ring-size"] is not None and not self["bootstrap"]:
             raise usage.UsageError(
-                "--ring-size is only for the node that founds the cluster: write it together "
-                "with --bootstrap, or POST /mring on the running cluster"
+                "--ring-size is only for the node that creates the cluster: use it with "
+                "--bootstrap, or POST /mring on the running cluster"
             )
         if self["trailing-entries"] > self["snapshot-entries"]:
             raise usage.UsageError(
-                f"--trailing-entries={self['trailing-entries']} keeps more than --snapshot-entries="
-                f"{self['snapshot-entries']} lets the log grow to: write a smaller one"
+                f"--trailing-entries={self['trailing-entries']} keeps more than "
+                f"--snapshot-entries={self['snapshot-entries']} lets the log grow to: use a "
+                "smaller value"
             )
 
     def _check_files(self) -> None:
@@ -404,13 +404,13 @@ class Options(usage.Options):
         missing = [f"--{name}" for name in _PEER_FILES if self[name] is None]
         if 0 < len(missing) < len(_PEER_FILES):
             raise usage.UsageError(
-                f"TLS between nodes needs {' and '.join(missing)}, too: write all three"
+                f"TLS between nodes needs {' and '.join(missing)}, too: specify all three"
             )
         self["data-dir"] = self["data-dir"] or f"./raft-leveldb-{self['id']}"
         if self["backup-dir"] is not None:
             data = os.path.realpath(self["data-dir"])
             if Path(os.path.realpath(self["backup-dir"])).is_relative_to(data):
                 raise usage.UsageError(
-                    f"--backup-dir={self['backup-dir']!r} lies in --data-dir, and would be lost "
-                    "with it: write a directory outside, on another disk if there is one"
+                    f"--backup-dir={self['backup-dir']!r} is inside --data-dir and would be lost "
+                    "with it: choose another directory, preferably on another disk"
                 )

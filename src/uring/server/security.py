@@ -50,7 +50,7 @@ class Security:
             except ValueError as problem:
                 _log.error("{problem}; the old certificate stays in use", problem=str(problem))
             else:
-                _log.info("{file} was read again", file=tls.files.certificate)
+                _log.info("{file} was reloaded", file=tls.files.certificate)
 
     @property
     def has_files(self) -> bool:
@@ -64,8 +64,8 @@ class Security:
         def check() -> None:
             if access.required and exposed:
                 _log.warn(
-                    "insecure: tokens come to {endpoints} without TLS: whoever can see packets "
-                    "can take them out",
+                    "insecure: tokens are sent to {endpoints} without TLS: anyone who can see "
+                    "the traffic can steal them",
                     endpoints=", ".join(exposed),
                 )
                 exposed.clear()
@@ -121,7 +121,7 @@ def _secret(settings: Settings) -> Secret | None:
     if name is None:
         return None if given is None else Secret.in_variable(given)
     if given is not None:
-        raise ValueError(f"there are both --peer-secret-file and {SECRET_VARIABLE}; take one away")
+        raise ValueError(f"both --peer-secret-file and {SECRET_VARIABLE} are set; remove one")
     try:
         with Path(name).open("rb") as file:
             text = file.read(SECRET_BYTES_MAX + 1)
@@ -129,13 +129,13 @@ def _secret(settings: Settings) -> Secret | None:
     except OSError as error:
         # The message does not repeat the name, which might be the secret itself.
         raise ValueError(
-            f"--peer-secret-file names no file that can be read ({error.strerror}); it takes a "
-            "path, never the secret"
+            f"--peer-secret-file is not a readable file ({error.strerror}); it takes a path, "
+            "never the secret"
         ) from None
     if len(text) > SECRET_BYTES_MAX:
         raise ValueError(f"--peer-secret-file={name}: has more than {SECRET_BYTES_MAX} bytes")
     if mode & 0o007:
-        raise ValueError(f"--peer-secret-file={name}: everybody may read it; chmod 600 {name}")
+        raise ValueError(f"--peer-secret-file={name}: the file is world-readable; chmod 600 {name}")
     return Secret.in_file(text)
 
 
@@ -146,7 +146,7 @@ def _check_exposure(settings: Settings, security: Security) -> None:
         for endpoint in _without_tls(settings, security.https)
     ]
     problems += [
-        f"{endpoint} has no TLS, so its clients would need no certificate of --client-ca: write "
+        f"{endpoint} has no TLS, so its clients would bypass --client-ca: write "
         "ssl:PORT:interface=ADDRESS:privateKey=FILE:certKey=FILE"
         for endpoint in (settings.endpoint, settings.etcd)
         if settings.client_ca and endpoint is not None and endpoint not in security.https
@@ -154,10 +154,11 @@ def _check_exposure(settings: Settings, security: Security) -> None:
     has_peers = settings.engine is None and not is_local(settings.endpoint)
     if has_peers and security.peer_tls is None and security.secret is None:
         problems.append(
-            f"{settings.endpoint} can be reached from other machines, and anyone there could pass "
-            "for a node: write --peer-ca, --peer-cert and --peer-key, or --peer-secret-file"
+            f"{settings.endpoint} can be reached from other machines, and anyone there could "
+            "impersonate a node: write --peer-ca, --peer-cert and --peer-key, or "
+            "--peer-secret-file"
         )
     if problems and not settings.insecure:
-        raise ValueError(f"{'; '.join(problems)}; or say --insecure")
+        raise ValueError(f"{'; '.join(problems)}; or pass --insecure")
     for problem in problems:
         _log.warn("insecure: {problem}", problem=problem)

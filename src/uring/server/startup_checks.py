@@ -44,7 +44,7 @@ def open_data(settings: Settings) -> DataDirectory:
 
         directories.convert(path, settings.node_id, size)
         _log.warn(
-            "converted {path} from format 1; delete {original} if you will not go back",
+            "converted {path} from format 1; delete {original} unless you plan to downgrade",
             path=str(path),
             original=str(path / directories.ORIGINAL),
         )
@@ -184,7 +184,7 @@ class _Checks:
             except OSError as error:
                 raise ValueError(
                     f"{path}: nothing can be written in {existing} ({error.strerror}); give this "
-                    "user the right to write there, or name another --data-dir"
+                    "user write permission, or name another --data-dir"
                 ) from None
 
     def listen(self) -> None:

@@ -77,7 +77,7 @@ class Watchdog(TimerService):
         self._has_run, self._done = False, done
         if self._missed == self.checks:
             where = _innermost_calls(sys._current_frames().get(self._reactor_thread))
-            self._on_hang(f"the reactor has stood still for {self.checks} s, at {where}")
+            self._on_hang(f"the reactor has been blocked for {self.checks} s, at {where}")
 
 
 def _innermost_calls(frame: Any) -> str:

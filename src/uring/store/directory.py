@@ -205,8 +205,8 @@ def _check_applied(log: LogStore, state: StateStore) -> None:
     applied, term = state.applied_index, state.applied_term
     if not log.first_index() - 1 <= applied <= log.last_index() or log.term(applied) != term:
         raise StoreDamaged(
-            f"the state stands at {applied} (term {term}), but the log has "
-            f"{log.first_index()} to {log.last_index()}"
+            f"the state is at {applied} (term {term}), but the log has {log.first_index()} to "
+            f"{log.last_index()}"
         )
     log.use_state(lambda: Snapshot(state.snapshot_meta))
 
@@ -248,7 +248,7 @@ def _explain(error: BaseException) -> str:
     if "No space left on device" in text:
         return f"is on a disk that is full ({text}); make room and start again: nothing is lost"
     if isinstance(error, PermissionError) or "Permission denied" in text:
-        return f"is not writable ({text}); give this user the right to write there"
+        return f"is not writable ({text}); give this user write permission"
     if isinstance(error, NotADirectoryError | FileExistsError):
         return f"is not a directory ({text}); name another data directory"
     if isinstance(error, plyvel.Error | StoreDamaged):
@@ -256,4 +256,4 @@ def _explain(error: BaseException) -> str:
             f"is damaged ({text}); keep it for inspection, remove this node from the cluster "
             "and add it again with an empty directory"
         )
-    return f"cannot be used ({text}); mend the disk and start again"
+    return f"cannot be used ({text}); repair the disk and start again"

@@ -296,7 +296,7 @@ class StateStore:
         if stored is None:
             stored = min(self.applied_index, self.log.trailing(STORED_BYTES))
         if max(boundary, stored) > self.applied_index:
-            raise ValueError(f"the state stands at {self.applied_index}")
+            raise ValueError(f"the state is at {self.applied_index}")
         written, log = self.write(), self.log.flush(boundary, stored)
         self._is_syncing = True
         index, installations = self.applied_index, self._installations

@@ -55,7 +55,7 @@ class Host:
         print(command, file=self._process.stdin, flush=True)
         answer = self._process.stdout.readline()
         if not answer:
-            raise RuntimeError("the process of uring_node has ended; its error is on stderr")
+            raise RuntimeError("the uring_node process has exited; its error is on stderr")
         return str(answer).split()
 
 

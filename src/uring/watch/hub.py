@@ -382,7 +382,7 @@ class Hub:
         else:
             is_missing = True
         if is_missing:
-            reason = "the next changes cannot be read here; resume at another node"
+            reason = "the next changes cannot be read here; resume on another node"
             self._end(subscription, Unavailable(reason), wanted)
         self._enqueue(subscription)
 
@@ -505,7 +505,7 @@ class Hub:
             reason = "the client reads the snapshot too slowly"
             self._end(subscription, Overloaded(reason), subscription.watch.start)
         elif mode is Mode.BEHIND and subscription.is_fresh and idle > STALL_SECONDS:
-            reason = "too many snapshots are being sent; try again later, or at another node"
+            reason = "too many snapshots are being sent; try again later, or on another node"
             self._end(subscription, Overloaded(reason), subscription.watch.start)
         elif mode is Mode.BEHIND:
             self._enqueue(subscription)

@@ -101,7 +101,7 @@ function drawAll([status, cluster, { findings }, timeline]) {
     drawTimeline(timeline);
     measure(cluster);
   }
-  obstacle = !status.unavailable ? "" : status.engine ? "etcd cannot serve" : status.leader ? "the node cannot serve" : "no leader";
+  obstacle = !status.unavailable ? "" : status.engine ? "etcd is unavailable" : status.leader ? "the node is unavailable" : "no leader";
   if (status.revision !== revision) keysChanged();
   revision = status.revision;
 }
@@ -120,7 +120,7 @@ async function drawReadiness() {
   const response = await fetch("/readyz", { cache: "no-store" });
   const failed = (await response.text()).split("\n").filter((line) => line.startsWith("[-]"));
   $("unready").hidden = !failed.length;
-  write("unready-text", `This node does not serve: ${failed.map((line) => line.slice(3)).join("; ")}`);
+  write("unready-text", `This node is unavailable: ${failed.map((line) => line.slice(3)).join("; ")}`);
 }
 
 function signedOut(error) {
@@ -140,9 +140,9 @@ function unreachable(error) {
   silence = "no answer";
   drawFindings([{
     name: "unreachable", title: "unreachable", subject: location.host,
-    text: error instanceof Refused ? error.message : `nothing answers at ${location.host}`,
-    evidence: ["The panels show what was read last."], next: [],
-    advice: "Open the dashboard of another member. The table of members has links.",
+    text: error instanceof Refused ? error.message : `no response from ${location.host}`,
+    evidence: ["The panels show the last data received."], next: [],
+    advice: "Open the dashboard of another member. The members table links to them.",
   }]);
   if ($("content").hidden) drawHealth(0, silence);
 }

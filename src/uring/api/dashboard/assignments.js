@@ -43,7 +43,7 @@ function row(set) {
 }
 
 function note({ item, sets, hasMore }) {
-  if (hasMore) return "There are more sets. The command uring assignments lists all.";
+  if (hasMore) return "There are more sets. Run uring assignments to list them all.";
   return item && !sets.some((set) => set.found) ? `There is no item ${shortened(item)}.` : "";
 }
 

@@ -42,7 +42,7 @@ function make(finding) {
   details.append(
     element("summary", null, icon(isUrgent ? "bad" : "warn"), element("strong", null, capital(`${finding.title}: ${finding.subject}`)), text),
     element("div", "more",
-      element("div", null, element("h3", null, "What shows it"), evidence),
+      element("div", null, element("h3", null, "Evidence"), evidence),
       element("div", null, element("h3", null, "What to do"), next)),
   );
   return { details, text, evidence, next, told: null };

@@ -62,7 +62,7 @@ export function exactTime(seconds) {
 
 export function shown(value) {
   if (value === null || value === undefined) return "-";
-  if (typeof value.base64 === "string") return `${whole(Math.floor(value.base64.replace(/=+$/, "").length * 0.75))} bytes that are no text`;
+  if (typeof value.base64 === "string") return `${whole(Math.floor(value.base64.replace(/=+$/, "").length * 0.75))} bytes of binary data`;
   return typeof value === "string" ? value : JSON.stringify(value);
 }
 

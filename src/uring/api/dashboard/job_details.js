@@ -29,7 +29,7 @@ function reasonOf({ state, next, claim, last, attempts, error }, workers) {
   switch (state) {
     case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${unserved}`;
     case "retrying": return `Attempt ${attempts} failed. It is retried ${relative(next)}.${unserved}`;
-    case "late": return `It should have started ${relative(next)}.${unserved || (workers ? " The workers do not keep up." : "")}`;
+    case "late": return `It should have started ${relative(next)}.${unserved || (workers ? " The workers cannot keep up." : "")}`;
     case "running": return `It has been running in ${claim.process} for ${duration(ago(claim.started))}.`;
     case "interrupted": return `Its worker is gone. Another worker will retry it.${unserved}`;
     case "failed": return `It was given up after ${counted(attempts, "attempt")}, and stays until it is retried or cancelled.`;

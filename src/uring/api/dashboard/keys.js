@@ -117,7 +117,7 @@ async function follow() {
 
 function disagree(now, method) {
   $("conflict").hidden = false;
-  write("conflict-text", now.revision ? `Somebody else has changed this key (revision ${now.revision}). It holds now:` : "Somebody else has deleted this key.");
+  write("conflict-text", now.revision ? `Somebody else has changed this key (revision ${now.revision}). Its current value:` : "Somebody else has deleted this key.");
   write("theirs", now.revision ? shown(now.value) : "");
   $("theirs").hidden = !now.revision;
   $("take").onclick = () => edit(now);

@@ -35,7 +35,7 @@ function draw(data) {
   const rows = [...groups(leases), ...others.slice(0, SHOWN_MAX).map(plain)];
   update($("lease-list"), ...rows);
   empty("leases-note", !data ? panel.absence
-    : !data.isWhole || others.length > SHOWN_MAX ? "There are more. The command uring lease list shows all."
+    : !data.isWhole || others.length > SHOWN_MAX ? "There are more. Run uring lease list to see them all."
       : rows.length ? "" : rights.prefixes.length ? "This token gives access to none of them."
       : leases.length ? "All leases belong to workers, locks or schedules." : "There are no leases.");
 }

@@ -20,7 +20,7 @@ function breakButton(lock, turn, isHolder) {
   const name = shortened(lock.name), process = shortened(who(turn));
   const about = { path: "/locks/break", body: { name: lock.name, token: turn.token }, prefix: `${lock.name}/`, subject: `${name}: ${process}` };
   return actionButton(panel, isHolder ? {
-    ...about, label: "Break", question: `Take the lock ${name} from ${process}?`, done: `${process} has lost the lock ${name}.`,
+    ...about, label: "Break", question: `Take the lock ${name} away from ${process}?`, done: `${process} has lost the lock ${name}.`,
     effect: "Its lease is revoked, with all its keys, and the next process gets the lock immediately. Its fenced writes fail from now on, but other work may continue until it notices.",
   } : {
     ...about, label: "Remove", question: `Remove ${process} from the queue of ${name}?`, done: `${process} has lost its place in the queue.`,
@@ -72,7 +72,7 @@ function draw(data) {
   $("lock-filter").hidden = locks.length <= FEW && !wanted;
   update($("lock-list"), ...shown.map(row));
   empty("locks-note", !data ? panel.absence
-    : !data.isWhole || showsAll && found.length > SHOWN_MAX ? "There are more. The command uring locks lists all."
+    : !data.isWhole || showsAll && found.length > SHOWN_MAX ? "There are more. Run uring locks to list them all."
       : found.length ? "" : wanted ? "No lock matches."
       : rights.prefixes.length ? "Nobody holds a lock that this token gives access to." : "Nobody holds a lock or leads an election.");
   const toggle = () => { showsAll = !showsAll; panel.redraw(); };

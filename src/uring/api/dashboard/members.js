@@ -52,7 +52,7 @@ function row(node, versions) {
     name, role,
     cell("Behind", node.applied_index === undefined ? undefined : whole(behind(node)), "Log entries that it has not applied yet"),
     cell("Log write", ms(node.log_write_ms, 1), "Duration of its last synced write"),
-    cell("Round trip", ms(node.round_trip_ms, 1), "From this node and back"),
+    cell("Round trip", ms(node.round_trip_ms, 1), "Round-trip time from this node"),
     cell("Longest stall", ms(node.reactor_delay_ms, 0), "The longest time its process was blocked in the last minute"),
     cell("Free disk", node.disk_free >= 0 ? bytes(node.disk_free) : undefined),
     cell("Up for", node.uptime === undefined ? undefined : duration(node.uptime)));

@@ -13,7 +13,7 @@ let obstacle = ""; // why nothing that the node tells of the keys is current
 function reasonOf(error) {
   if (error instanceof Unreachable) return "no answer";
   if (error.code === "no_leader") return "no leader";
-  return error.status === 503 ? "the node cannot serve" : error.message;
+  return error.status === 503 ? "the node is unavailable" : error.message;
 }
 
 // Says in all elements of the class "age" below root that they are out of date, or nothing without a reason.

@@ -40,6 +40,6 @@ export function endWait(set, worker) {
   const name = shortened(worker);
   return action(set, "end-wait", { worker }, {
     label: "End the wait", subject: `for ${name}`, question: `Stop waiting for ${name}?`, done: `Nothing waits for ${name} any more.`,
-    effect: "Other workers get its partitions now. They do not have what it kept in its memory or on its disk.",
+    effect: "Other workers get its partitions now. They will not have the state that it kept in memory or on disk.",
   });
 }

@@ -141,7 +141,7 @@ export class PartitionCard {
     });
     const isMeasured = set.history.times.length > 0;
     const fullest = set.workers.reduce((most, { fullness }) => Math.max(most, fullness ?? 0), 0);
-    const note = isMeasured ? fullest > 0 && `fullest: ${whole(100 * fullest)} % of its share` : "since this page was opened";
+    const note = isMeasured ? fullest > 0 && `busiest: ${whole(100 * fullest)} % of its share` : "since this page was opened";
     update(this.#chart,
       element("div", "head", element("h4", null, isMeasured ? "Load per worker" : "Partitions per worker"), element("span", "muted", note)),
       loadChart(isMeasured ? set.history : this.#counts.history, set.now, palette, pointed));

@@ -7,8 +7,8 @@ import { asRanges, numbersIn, partitionsText, rangesText, sizeOf } from "./parti
 const EACH_MAX = 3;
 const STOP_SECONDS = 10; // as in uring doctor
 const IDLE = {
-  failing: "its work fails again and again",
-  not_begun: "it has not begun the work",
+  failing: "its work keeps failing",
+  not_begun: "it has not started the work",
   foreign_key: "its key was not stored by a running process",
 };
 
@@ -49,7 +49,7 @@ function* badWork(set) {
   }
   const crashing = set.workers.filter(({ state }) => state === "probation").map(({ name }) => name);
   if (crashing.length) {
-    yield { text: `${listed(crashing)} ${verb(crashing.length, "keeps", "keep")} crashing. A worker gets partitions when it has stayed up for a while.` };
+    yield { text: `${listed(crashing)} ${verb(crashing.length, "keeps", "keep")} crashing. A crashing worker receives partitions again once it has stayed up for a while.` };
   }
 }
 
@@ -66,10 +66,10 @@ function* advice(set) {
   if (set.too_heavy.length) {
     const [{ partition, fullness }] = set.too_heavy, more = set.too_heavy.length - 1;
     const others = more ? ` ${counted(more, "other")} ${verb(more, "is", "are")} too heavy as well.` : "";
-    yield { text: `Partition ${partition} alone has ${figure(fullness)} times the share of a worker.${others} Split the partitions with uring partitions resize.` };
+    yield { text: `Partition ${partition} alone has ${figure(fullness)} times a worker's fair share of the load.${others} Split the partitions with uring partitions resize.` };
   }
   if (set.old_keeper) {
-    yield { text: `${shortened(set.old_keeper)} assigns the partitions with an earlier release, which does not balance, pause or set aside. Upgrade it.` };
+    yield { text: `${shortened(set.old_keeper)} assigns the partitions with an earlier release, which cannot balance, pause or set aside partitions. Upgrade it.` };
   }
   if (set.paused.length) {
     const text = `${partitionsText(set.paused)} ${verb(sizeOf(set.paused), "is", "are")} paused.`;

@@ -14,7 +14,7 @@ export class Unreachable extends Error {}
 
 export class Refused extends Error {
   constructor({ code, body }) {
-    super(body?.detail ?? `the node answers with the status ${code}`);
+    super(body?.detail ?? `the node responded with status ${code}`);
     this.status = code;
     this.code = body?.code;
   }

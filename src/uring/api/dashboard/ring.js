@@ -117,7 +117,7 @@ function drawUnserved(sessions) {
   if (!count) return;
   const names = gone.slice(0, 3).map((session) => session.node).join(", ") + (gone.length > 3 ? ` and ${gone.length - 3} more` : "");
   const them = gone.length > 1 ? "their leases have expired" : "its lease has expired";
-  write("unserved-text", `Nobody serves ${count.toLocaleString()} vnode${count > 1 ? "s" : ""} of ${names}: ${them}. Start ${gone.length > 1 ? "them" : "it"} again: the data is there.`);
+  write("unserved-text", `Nobody serves ${count.toLocaleString()} vnode${count > 1 ? "s" : ""} of ${names}: ${them}. Start ${gone.length > 1 ? "them" : "it"} again to serve that data.`);
 }
 
 function drawHandoffs({ waiting, handoffs }) {

@@ -12,9 +12,9 @@ const FEW = 5;
 const ERROR_CHARACTERS = 200;
 
 export function problemsOf({ overdue, running, processes, last, paused, crashes, crashing, hanging }) {
-  const reason = running ? `the previous run has not finished${hanging ? ", and may hang" : ""}` : processes ? "its processes do not start it" : "no process runs it";
+  const reason = running ? `the previous run has not finished${hanging ? ", and may be stuck" : ""}` : processes ? "its processes have not started it" : "no process runs it";
   return [
-    crashing && !paused && `The job crashes: its process has died in ${whole(crashes)} attempts in a row.`,
+    crashing && !paused && `The job is crashing: its process has died in ${whole(crashes)} attempts in a row.`,
     overdue && !(crashing && running) && `Overdue by ${duration(overdue)}: ${reason}.`,
     last?.error && !paused && `The last run has failed in ${shortened(last.process)}: ${shortened(last.error, ERROR_CHARACTERS)}`,
   ].filter(Boolean);

@@ -119,7 +119,7 @@ function drawEvents(told) {
   if (now === drawn) return; // somebody may be reading it
   drawn = now;
   const lines = recent.map((event) => line(event.ago, event.text, signOf(event)));
-  if (isShort) lines.push(element("li", "muted", `node ${told.node} remembers nothing from before ${moment(told.since)}`));
+  if (isShort) lines.push(element("li", "muted", `node ${told.node} has no events from before ${moment(told.since)}`));
   else if (!lines.length) lines.push(element("li", "muted", "nothing happened"));
   $("events").replaceChildren(...lines);
 }

@@ -13,7 +13,7 @@ const ERROR_CHARACTERS = 200;
 const VERBS = { crashing: "crashes", hanging: "hangs", failed: "has failed" };
 
 function problemsOf({ late, overdue, workers, examples }) {
-  const reason = workers ? "the workers do not keep up" : "no worker runs them";
+  const reason = workers ? "the workers cannot keep up" : "no worker runs them";
   const named = Object.entries(VERBS).map(([kind, verb]) => examples[kind].slice(0, EXAMPLES)
     .map(({ timer, detail }) => `${shortened(timer)} ${verb}: ${shortened(detail, ERROR_CHARACTERS)}`));
   return [late ? [`Late by up to ${duration(overdue)}: ${reason}.`] : [], ...named].filter((texts) => texts.length);
@@ -40,7 +40,7 @@ function draw(data, panel) {
   panel.problems = sets.flatMap(problemsOf).length;
   panel.root.hidden = data ? !data.length : !panel.error;
   update($("timer-list"), ...sets.slice(0, SHOWN_MAX).map(row));
-  empty("timers-note", !data ? panel.absence : sets.length > SHOWN_MAX ? "The page for jobs lists all sets." : "");
+  empty("timers-note", !data ? panel.absence : sets.length > SHOWN_MAX ? "The Jobs page lists all sets." : "");
 }
 
 export const timerPanel = new Panel("timers", EVERY_MS, () => readSets("timers"), draw);

@@ -118,7 +118,7 @@ async def add(engine: Engine, request: m.MemberAddRequest) -> m.MemberAddRespons
             # Another API may have been used to add a node with this ID at the same time.
             if (added_id, (f"http://{address}",)) == (member.ID, member.peerURLs):
                 return m.MemberAddResponse(header(engine, 0), member, present)
-    raise Overloaded("the members change too often at the moment; try again later")
+    raise Overloaded("the membership is changing too often; try again later")
 
 
 def _unused_id(engine: Engine) -> int:

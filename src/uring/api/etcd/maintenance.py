@@ -171,7 +171,7 @@ async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.R
     if engine.status().get("cluster_version", 0) < RAISE_COUNTERS_VERSION:
         raise EtcdError(
             Code.FAILED_PRECONDITION,
-            f"only nodes of uring with cluster version {RAISE_COUNTERS_VERSION} can raise their "
+            f"only uring nodes with cluster version {RAISE_COUNTERS_VERSION} can raise their "
             "revision",
         )
     limit = clock_revision(time.time())

@@ -207,12 +207,12 @@ class UringRequest(Request):
         own = (f"http://{host}".lower(), f"https://{host}".lower())
         if any(origin.decode("latin-1").lower() not in own for origin in origins):
             return errors.Forbidden(
-                "web pages of another origin have no access; start the node with --allow-origin"
+                "web pages from another origin are not allowed; start the node with --allow-origin"
             )
         sites = self.requestHeaders.getRawHeaders(b"sec-fetch-site", [])
         if any(site not in (b"same-origin", b"none") for site in sites):
             return errors.Forbidden(
-                "web pages of another site have no access; start the node with --allow-origin"
+                "web pages from another site are not allowed; start the node with --allow-origin"
             )
         return None
 

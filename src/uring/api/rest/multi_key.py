@@ -37,8 +37,7 @@ class MultiKeyRoutes(Routes):
         conditions = parse_conditions(request.requestHeaders)
         if conditions.comparison:
             raise BadRequest(
-                "a transaction takes its conditions from the body; leave If-Match and "
-                "If-None-Match out"
+                "a transaction takes its conditions from the body; omit If-Match and If-None-Match"
             )
         txn = body(request, kv.TxnBody)
         command = repeatable(txn.request(), conditions.idempotency_key, conditions.stamp)

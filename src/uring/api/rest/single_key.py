@@ -167,7 +167,7 @@ class Keys(Resource):
 
     def _delete(self, key: bytes, conditions: Conditions, respond: Respond) -> None:
         if conditions.lease:
-            raise BadRequest("a key that is deleted cannot have a lease; leave ?lease out")
+            raise BadRequest("a key that is deleted cannot have a lease; omit ?lease")
 
         def to_response(previous: KeyValue | None, revision: int) -> Response:
             if previous is None:

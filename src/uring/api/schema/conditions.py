@@ -63,4 +63,4 @@ def failure(found: KeyValue | None) -> tuple[PreconditionFailed, int]:
     """Return the error for a key that does not fulfil a condition, and the key's revision."""
     if found is None:
         return PreconditionFailed("the key does not exist"), 0
-    return PreconditionFailed("the key has changed since, or exists already"), found.mod_revision
+    return PreconditionFailed("the key has changed or already exists"), found.mod_revision

@@ -66,7 +66,7 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
         if not is_claimed:
             raise
         raise Conflict(
-            "an earlier copy of this request was refused; send it with a new idempotency key"
+            "an earlier attempt of this request was rejected; send it with a new idempotency key"
         ) from None
     await _finish(engine, call, Step(call.key, Txn((), ()), call.stamp))
     return outcome

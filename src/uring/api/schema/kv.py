@@ -172,7 +172,7 @@ class Cas(Repeatable, frozen=True):
         (done,) = result.results
         if isinstance(done, commands.PutResult):
             return 201, "set", None
-        return 409, previous_value(found(done)), Conflict("the key has another value")
+        return 409, previous_value(found(done)), Conflict("the key has a different value")
 
     def size(self, result: commands.TxnResult) -> int:
         return 0 if result.succeeded else _size(found(result.results[0]))

@@ -29,7 +29,7 @@ class _LeasePage(ReadingTask, frozen=True):
 
     def __post_init__(self) -> None:
         if not 0 <= self.after < ID_END:  # msgspec has no bounds of this size
-            raise ValueError("after must be the field after of the previous page")
+            raise ValueError('after must be the value of "after" from the previous page')
 
 
 class ListLocks(_LeasePage, frozen=True):

@@ -73,7 +73,7 @@ class Steer(ChangingTask, frozen=True):
                     continue
                 found = await _load(engine, self.name)
             return 200, await _view(engine, found), None
-        raise Conflict(f"the partitions {self.name!r} change all the time; try again")
+        raise Conflict(f"the partitions {self.name!r} keep changing; try again")
 
 
 async def _load(engine: Engine, name: str, is_stale: bool = False) -> Partitions:

@@ -112,7 +112,7 @@ class FinishHandoff(ChangingTask, frozen=True):
         if self.joined is not UNSET:
             return await ring.FinishHandoff(self.vnode, self.lease, self.joined).run(engine)
         if self.began is UNSET:
-            raise BadRequest("FinishHandoff needs the field joined of the unfinished hand-off")
+            raise BadRequest("FinishHandoff needs the field joined of the unfinished handoff")
         engine.require(ring.CHANGE)
         await transfers.finish(Rings(engine), self.vnode, self.lease, self.began)
         return await GetVnode(self.vnode).run(engine)

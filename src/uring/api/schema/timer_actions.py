@@ -115,7 +115,7 @@ async def _update(
         (result,) = await write(engine, Txn(compares, operations))
         if result.succeeded:
             return len(planned)
-    raise _Contended("the timers change too often at the moment; try again later")
+    raise _Contended("the timers are changing too often; try again later")
 
 
 def _unchanged(keys: Keys, stored: StoredTimer) -> Iterator[Compare]:

@@ -151,7 +151,7 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
         if failure.error.startswith(TIMED_OUT):
             problems["hanging"][name] = failure.error
         elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
-            problems["crashing"][name] = f"its process has ended {failure.crashes} times in a row"
+            problems["crashing"][name] = f"its process has died {failure.crashes} times in a row"
         elif failure.error != INTERRUPTED:  # one interruption is normal when a worker is lost
             problems["failed"][name] = failure.error
     return problems, len(failed.items) - sum(map(len, problems.values()))

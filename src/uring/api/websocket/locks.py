@@ -64,7 +64,7 @@ class Contender:
         """Raises BadRequest."""
         given = self._arguments
         if given.token and (given.ttl is not None or given.value):
-            raise BadRequest("Lock with a token creates nothing; leave ttl and value out")
+            raise BadRequest("Lock with a token creates nothing; omit ttl and value")
         self._key = given.key()
         self._folder = self._key[: self._key.rindex(b"/") + 1]
 

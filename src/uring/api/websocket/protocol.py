@@ -253,7 +253,7 @@ class SessionProtocol(ExtensibleProtocol):
             self._large.add(large)
 
     def _drop_slow_client(self) -> None:
-        _log.warn("{peer} does not read its replies and is closed", peer=self.peer)
+        _log.warn("{peer} is not reading its replies; closing the connection", peer=self.peer)
         self.dropConnection(abort=True)
 
     def _reply_now(self, replies: Sequence[bytes]) -> None:

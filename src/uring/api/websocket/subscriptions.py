@@ -35,9 +35,9 @@ def make_watch(arguments: WatchArguments) -> Watch:
     if seconds and not 1 <= seconds <= PROGRESS_SECONDS_MAX:
         raise BadRequest(f"progress must be 0 (never) or 1 to {PROGRESS_SECONDS_MAX:.0f} seconds")
     if keys and channel != "kv":
-        raise BadRequest("only the channel kv supports prefixes; leave the prefix out")
+        raise BadRequest("only the channel kv supports prefixes; omit the prefix")
     if channel == "uring" and (start is not None or arguments.snapshot):
-        raise BadRequest("the channel uring keeps no events: leave from and snapshot out")
+        raise BadRequest("the channel uring keeps no events: omit from and snapshot")
     if arguments.snapshot and start is not None:
         raise BadRequest("use either snapshot or from, not both")
     return Watch(

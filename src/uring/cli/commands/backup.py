@@ -87,7 +87,9 @@ def by_progress(results: Sequence[ProbeResult]) -> tuple[list[str], dict[str, Ex
             is_refused = each.outcome == Outcome.UNAUTHORIZED
             refusals[each.address] = (Unauthorized if is_refused else Unavailable)(each.detail)
         elif each.status.get("engine"):
-            refusals[each.address] = NotSupported("the data is in etcd: etcdctl snapshot save FILE")
+            refusals[each.address] = NotSupported(
+                "the data is in etcd; back it up with etcdctl snapshot save FILE"
+            )
         elif each not in members:
             refusals[each.address] = Unavailable(f"node {each.id} is not a member of a cluster")
     return [each.address for each in members], refusals

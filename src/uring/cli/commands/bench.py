@@ -132,7 +132,10 @@ def _remove(client: Client, prefix: str) -> None:
     try:
         threaded.run(remove_all(client._core, prefix))
     except UringError:
-        click.echo(f"uring: keys are left; uring bench --clean --prefix {prefix}", err=True)
+        click.echo(
+            f"uring: some keys remain; delete them with uring bench --clean --prefix {prefix}",
+            err=True,
+        )
         raise
 
 

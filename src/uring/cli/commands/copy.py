@@ -206,7 +206,7 @@ def copy(
                     each.run(advance)
             if follow:
                 click.echo(
-                    "all keys are copied; press Ctrl-C when nothing changes them now", err=True
+                    "all keys are copied; press Ctrl-C once nothing is writing to them", err=True
                 )
             while follow:
                 began = time.monotonic()

@@ -31,7 +31,9 @@ def del_(
     """Delete KEY and print its previous value."""
     if prefix:
         if if_revision is not None:
-            raise click.UsageError("--if-revision is for one key, and not for a --prefix")
+            raise click.UsageError(
+                "--if-revision applies to a single key and cannot be used with --prefix"
+            )
         removed = threaded.run(remove_all(client._core, literal_prefix(key)))
         show(settings, {"deleted": removed}, f"{removed} keys deleted")
         if not removed:

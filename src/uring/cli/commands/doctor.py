@@ -49,8 +49,8 @@ def doctor(
     """
     if data_dir and not (words or config):
         raise click.UsageError(
-            "--data-dir does not tell the ID and the address of the node: write its other options "
-            "as well, as in: uring doctor twist uring -e HOST:PORT -i ID -d DIR"
+            "--data-dir does not reveal the node's ID and address; pass the node's other options "
+            "too, as in: uring doctor twist uring -e HOST:PORT -i ID -d DIR"
         )
     given = [*words]
     given += ["--config", config] if config else []

@@ -47,7 +47,7 @@ def elect(
     if value is not None and not listen:
         hold(election.campaign(value, wait), command, settings)
     elif value is not None:
-        raise click.UsageError("--listen only prints the leader: leave VALUE out")
+        raise click.UsageError("--listen only prints the leader: omit VALUE")
     elif listen:
         with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
             for leader in election.observe():

@@ -29,7 +29,7 @@ from uring.client.sync import Client
 TOKENS = (
     "If these keys come from another cluster, fencing tokens start over here: delete the tokens "
     "in your databases before starting programs.  uring restore and uring copy keep tokens "
-    "rising."
+    "increasing."
 )
 
 

@@ -217,7 +217,7 @@ def _check_usage(
     if add and len(hosts) != 1:
         raise click.UsageError("--add takes one host: uring init --add HOST")
     if not (hosts or renew or concerns_clients):
-        raise click.UsageError("name the machines of the nodes: uring init HOST1 HOST2 HOST3")
+        raise click.UsageError("specify the nodes' hosts: uring init HOST1 HOST2 HOST3")
     if node_id is not None and not add:
         raise click.UsageError("--id is only for --add")
     if names and not (hosts or renew):
@@ -227,11 +227,11 @@ def _check_usage(
 def _refuse_to_overwrite(folder: ClusterFolder, is_new: bool, clients: Sequence[str]) -> None:
     if is_new and folder.exists:
         raise ValueError(
-            f"{folder.path} has the files of a cluster, and nothing is overwritten; use --renew, "
+            f"{folder.path} has the files of a cluster, and will not be overwritten; use --renew, "
             "--add, or another --dir"
         )
     if taken := [each for each in map(folder.client, clients) if each.exists()]:
-        raise ValueError(f"{taken[0]} exists, and nothing is overwritten; use --renew")
+        raise ValueError(f"{taken[0]} exists, and will not be overwritten; use --renew")
 
 
 def _add(

@@ -31,7 +31,7 @@ def _parse_numbers(text: str) -> list[int]:
         found = re.fullmatch(r"([0-9]{1,5})(?:-([0-9]{1,5}))?", each)
         first, last = (int(found[1]), int(found[2] or found[1])) if found else (1, 0)
         if not first <= last < COUNT_MAX:
-            raise ValueError(f"{text!r} are no numbers of partitions, such as 17 or 0-3,5")
+            raise ValueError(f"{text!r} is not a list of partition numbers, such as 17 or 0-3,5")
         numbers += range(first, last + 1)
     return numbers
 

@@ -48,9 +48,9 @@ def put(
 ) -> None:
     """Store VALUE under KEY.  If VALUE is "-", read it from standard input."""
     if if_absent and if_revision is not None:
-        raise click.UsageError("--if-revision and --if-absent exclude each other")
+        raise click.UsageError("--if-revision and --if-absent are mutually exclusive")
     if ttl is not None and lease is not None:
-        raise click.UsageError("--ttl and --lease exclude each other")
+        raise click.UsageError("--ttl and --lease are mutually exclusive")
     if value == "-":
         pipe = UserFile("rb").convert("-", None, None)
         data = read_limited(pipe, "the value in the standard input", VALUE_BYTES_MAX)

@@ -50,7 +50,7 @@ def recover(
         if token:
             click.echo(admin_token.create(path))
             click.echo(
-                "This token of role admin is valid once the node has been restarted and has found "
+                "This admin token is valid once the node has been restarted and has found "
                 "its leader.\nThen check the others (uring token list), and remove those that were "
                 "lost.",
                 err=True,

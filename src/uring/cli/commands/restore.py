@@ -19,9 +19,9 @@ from uring.server import restore as restoring
 CLOCK_SECONDS = 5.0
 """The difference between the clocks of two machines that is not worth a warning."""
 WRONG_CLOCK = (
-    "By the clock of this machine, the backup is from the future.  Fencing tokens are taken from "
-    "this clock, and may be smaller than those after an earlier restore: correct the clock, empty "
-    "the data directory, and restore again."
+    "According to this machine's clock, the backup is from the future.  Fencing tokens are taken "
+    "from this clock, and may be smaller than those after an earlier restore: correct the clock, "
+    "empty the data directory, and restore again."
 )
 
 
@@ -79,8 +79,9 @@ def _preview(settings: Settings, file: Path) -> Contents:
     if fuller := find_fuller(contents):
         warn(
             f"this backup {'has far fewer keys than' if contents.keys else 'is empty, unlike'} "
-            f"{_describe(fuller)}.  A node that loses its disk can found a new cluster, and back "
-            "that up.  If you need those keys, restore that file into an empty directory instead."
+            f"{_describe(fuller)}.  A node that loses its disk can create a new, empty cluster "
+            "and back that up.  If you need those keys, restore that file into an empty "
+            "directory instead."
         )
     return contents
 

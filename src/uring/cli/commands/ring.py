@@ -110,7 +110,7 @@ def _show_ring(settings: Settings, nodes: Sequence[RingNode]) -> None:
 
 def _weight(text: str) -> int:
     if not text.isascii() or not text.isdecimal() or not 1 <= int(text) <= WEIGHT_MAX:
-        raise ValueError(f"{text!r} is no weight; write a number from 1 to {WEIGHT_MAX}")
+        raise ValueError(f"{text!r} is not a weight; use a number from 1 to {WEIGHT_MAX}")
     return int(text)
 
 
@@ -180,7 +180,7 @@ def plan(
     ]
     show_table(rows, "node", "before", "after", "gives")
     clashes = found["violations"]
-    click.echo(f"{found['moves']} vnodes move, {found['minimum']} at the least")
+    click.echo(f"{found['moves']} vnodes move; the minimum is {found['minimum']}")
     click.echo(
         f"{clashes['before']} vnodes have a node twice among their replicas, "
         f"{clashes['after']} afterwards"
@@ -207,5 +207,7 @@ def commit(client: Client, settings: Settings, file: Any) -> None:
     if isinstance(planned, dict) and isinstance(planned.get("plan"), dict):
         planned = planned["plan"]
     if not isinstance(planned, dict) or "digest" not in planned:
-        raise InputError(name_of(file), 'no plan: write what "uring ring plan --out FILE" wrote')
+        raise InputError(
+            name_of(file), 'not a plan; pass the file that "uring ring plan --out FILE" wrote'
+        )
     _show_ring(settings, client.commit_ring(planned))

@@ -25,7 +25,7 @@ _PARTS = ("compare", "then", "else")
 def _parts(body: Any, name: str) -> list[Any]:
     """Return the three lists of a transaction."""
     if not isinstance(body, dict):
-        raise InputError(name, 'this is not a transaction, which has the form {"then": [...]}')
+        raise InputError(name, 'this is not a transaction; use the form {"then": [...]}')
     for field, part in body.items():
         # A warning is not enough: without a misspelt "compare", the operations would always run.
         if field not in _PARTS:
@@ -33,7 +33,7 @@ def _parts(body: Any, name: str) -> list[Any]:
                 name, f"a transaction has no {quoted(field)}{suggestion(field, _PARTS)}"
             )
         if not isinstance(part, list):
-            raise InputError(name, f"{field!r} must be a list in [ ], also for one element")
+            raise InputError(name, f"{field!r} must be a list in [ ], even for one element")
     return [body.get(field, []) for field in _PARTS]
 
 

@@ -67,7 +67,7 @@ def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> No
     """
     data_dir = data_dir.absolute()
     if others := running(data_dir):
-        raise Stop(exit_codes.FAILED, f"this cluster is running already: {_url(others[0])}")
+        raise Stop(exit_codes.FAILED, f"this cluster is already running: {_url(others[0])}")
     folder = ClusterFolder(data_dir)
     with ExitStack() as choosing:
         try:
@@ -108,7 +108,8 @@ def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> No
 def _create_secure(folder: ClusterFolder, port: int) -> None:
     if folder.path.exists() and any(folder.path.iterdir()):
         raise ValueError(
-            f"{folder.path} is not empty, and has no secure cluster; choose another --data-dir"
+            f"{folder.path} is not empty and does not contain a secure cluster; choose another "
+            "--data-dir"
         )
     folder.create([Address(HOST, port + number) for number in range(NODES)], (), NODE_LIFETIME)
 
@@ -118,10 +119,11 @@ def _continue_secure(folder: ClusterFolder, port: int | None) -> None:
     addresses = list(folder.addresses().values())
     if len(addresses) != NODES or any(each.host != HOST for each in addresses):
         raise ValueError(
-            f'{folder.path} has a cluster that is not of "uring up"; choose another --data-dir'
+            f'{folder.path} contains a cluster that "uring up" did not create; choose another '
+            "--data-dir"
         )
     if port not in (None, addresses[0].port):
-        raise ValueError(f"this cluster begins at the port {addresses[0].port}; leave --port out")
+        raise ValueError(f"this cluster starts at port {addresses[0].port}; omit --port")
     require_free(HOST, [each.port for each in addresses])
     read_text(folder.admin / "token")
     authorities(str(folder.admin / "ca.pem"))

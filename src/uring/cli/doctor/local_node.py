@@ -102,7 +102,7 @@ class LocalNode:
     def examine(self, view: ClusterView, others: Sequence[Finding]) -> list[Finding]:
         """Return the findings here and in the cluster (``others``).  Blocks for up to a second."""
         if self.path.is_dir() and not os.access(self.path, os.R_OK | os.X_OK):
-            text = f"this user may not look into its data directory {self.path}"
+            text = f"this user cannot read its data directory {self.path}"
             advice = "run the doctor as root, or as the user that the node runs as"
             return [*others, Finding(Kind.DIRECTORY, self.name, text, next=[advice])]
         own = [
@@ -141,7 +141,7 @@ class LocalNode:
             return Finding(
                 Kind.NOT_RUNNING,
                 self.name,
-                "it does not run, and its data directory has no data",
+                "it is not running, and its data directory has no data",
                 next=(
                     f"findmnt -T {place}  # is its disk mounted?",
                     restore,
@@ -150,7 +150,7 @@ class LocalNode:
             )
         text = "no process has its data directory open"
         if can_start:
-            text += ", and nothing here stands in the way of its start"
+            text += ", and nothing here prevents it from starting"
         entry = {
             "host": "this machine, as the user that owns its data",
             "data_dir": str(self.path),
@@ -183,7 +183,9 @@ class LocalNode:
                 advice = "ip -brief address"
                 if code == errno.EACCES:
                     advice = "sysctl net.ipv4.ip_unprivileged_port_start  # or a higher port"
-                text = f"nobody can listen there: {getattr(taken.__cause__, 'strerror', taken)}"
+                text = (
+                    f"cannot listen on this address: {getattr(taken.__cause__, 'strerror', taken)}"
+                )
                 yield Finding(Kind.CONFIGURATION, format_address(*where), text, next=[advice])
 
     def _port_taken(self, view: ClusterView, host: str, port: int) -> Iterator[Finding]:
@@ -230,7 +232,7 @@ class LocalNode:
             return Finding(
                 Kind.DIRECTORY,
                 self.name,
-                f"{self.path} is not where the node has its data",
+                f"{self.path} is not the node's data directory",
                 [f"{member.name} ran on {host} with the data directory {data_dir}"],
                 [f"{self._doctor_command()} --data-dir {shlex.quote(data_dir)}  # on {host}"],
             )
@@ -242,10 +244,10 @@ class LocalNode:
         return Finding(
             Kind.WIPED,
             member.name,
-            "its data directory is empty, and the cluster knows it with data",
+            "its data directory is empty, but the cluster expects it to have data",
             (
                 f"{self.path} holds no log",
-                f"{cluster.name} knows it with the data directory {member.instance[:8]}",
+                f"{cluster.name} expects it to have the data directory {member.instance[:8]}",
             ),
             (
                 f"findmnt -T {shlex.quote(str(self.path))}  # if its disk is not mounted, "
@@ -257,7 +259,7 @@ class LocalNode:
     def _disk(self) -> Iterator[Finding]:
         place = next(each for each in (self.path, *self.path.parents) if each.exists())
         if not place.is_dir():
-            text = f"{place} is no directory"
+            text = f"{place} is not a directory"
             yield Finding(Kind.DIRECTORY, self.name, text, next=[f"ls -l {place}"])
             return
         disk, inodes = shutil.disk_usage(place), os.statvfs(place)
@@ -266,7 +268,7 @@ class LocalNode:
         if is_nearly_full(disk.free, disk.total, reserve):
             yield full
         elif inodes.f_files and inodes.f_favail < INODES_MIN:
-            text = "hardly any file can be made where its data is"
+            text = "its data disk is almost out of inodes"
             evidence = f"{inodes.f_favail} of {inodes.f_files} inodes are free"
             yield Finding(Kind.DISK_FULL, self.name, text, [evidence], [f"df -i {place}"])
         try:

@@ -104,7 +104,7 @@ def _show_text(view: ClusterView, findings: list[Finding]) -> None:
         if not (each.answered and each.cluster) and (each.named or each.answered)
     ]
     for result in others:
-        state = f"node {result.id}, of no cluster" if result.answered else result.detail
+        state = f"node {result.id}, not in a cluster" if result.answered else result.detail
         click.echo(f"{plain(result.address)}: {state}")
     if others:
         click.echo()

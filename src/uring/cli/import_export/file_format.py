@@ -67,7 +67,7 @@ def read_records(
             room = max(0, len(FIELDS) + _WARNINGS_MAX - len(reported))
             for unknown in [each for each in found if each not in reported][:room]:
                 reported.add(unknown)
-                cause = f"the field {quoted(unknown)} is unknown, and ignored"
+                cause = f"the field {quoted(unknown)} is unknown and is ignored"
                 warn(str(InputError(name, cause + suggestion(unknown, FIELDS), *place)))
         yield record
 
@@ -89,7 +89,7 @@ def _text_or_bytes(found: dict[str, Any], name: str) -> Value:
                 return b64decode("".join(text.split()), validate=True)
             except ValueError:
                 raise ValueError(f"the {name} is not valid base64") from None
-    raise ValueError(f'the {name} must be a text in quotes, or {{"base64": "..."}} for bytes')
+    raise ValueError(f'the {name} must be a quoted string, or {{"base64": "..."}} for bytes')
 
 
 def _key(found: dict[str, Any]) -> str:

@@ -33,7 +33,7 @@ def _describe(report: Report, source: Source) -> str:
     parts = []
     if source.remembers_since > report.began + 1:
         since = _time(report, source.remembers_since)
-        parts.append(f"remembers nothing from before {since}: see its log")
+        parts.append(f"has no events from before {since}: see its log")
     if abs(source.clock_ahead) >= 0.5:
         ahead = "ahead" if source.clock_ahead > 0 else "behind"
         parts.append(f"its clock, and so its log, is {abs(source.clock_ahead):.1f} s {ahead}")
@@ -67,7 +67,7 @@ def _lines(report: Report) -> Iterator[str]:
         yield "Nothing happened."
     if report.findings:
         yield ""
-        yield "Wrong now (uring doctor says what to do):"
+        yield "Current problems (uring doctor suggests fixes):"
         yield from (f"{each.kind}: {each.subject}: {each.text}" for each in report.findings)
 
 

@@ -33,7 +33,9 @@ def host_name(text: str) -> str:
     address = _ip(text.removeprefix("[").removesuffix("]"))
     if address is not None:
         if address.is_unspecified or address.is_multicast or "%" in text:
-            raise ValueError(f"others cannot connect to {text}; write the address of the machine")
+            raise ValueError(
+                f"other machines cannot connect to {text}; use the machine's own address"
+            )
         return str(address)
     try:
         name = text.removesuffix(".").encode("idna").decode().lower()
@@ -42,7 +44,7 @@ def host_name(text: str) -> str:
     if not _DNS_NAME.fullmatch(name) or len(name) > _NAME_MAX:
         raise ValueError(f"{text!r} is neither a host name nor an IP address")
     if _PEER_NAME.fullmatch(name):
-        raise ValueError(f"{name} is reserved: such a name proves the ID of a node")
+        raise ValueError(f"{name} is reserved: names of this form identify nodes")
     return name
 
 
@@ -50,18 +52,18 @@ def client_name(text: str) -> str:
     """Return the name of a client, for its certificate and its folder.  Raises ValueError."""
     if len(text) > _CLIENT_NAME_MAX or not _CLIENT_NAME.fullmatch(text):
         raise ValueError(
-            f"{text!r} is no name for a client; use up to {_CLIENT_NAME_MAX} letters, digits and "
-            "_.@:+-, and begin with a letter or a digit"
+            f"{text!r} is not a valid client name; use up to {_CLIENT_NAME_MAX} letters, digits "
+            "and _.@:+-, and begin with a letter or a digit"
         )
     if _PEER_NAME.fullmatch(text.lower()):
-        raise ValueError(f"{text} is reserved: it is the name of the certificate of a node")
+        raise ValueError(f"{text} is reserved: it is the name of a node's certificate")
     return text
 
 
 def image_name(text: str) -> str:
     """Return the reference to the image of a container.  Raises ValueError."""
     if not _IMAGE.fullmatch(text):
-        raise ValueError(f"{text!r} is no name of an image; write REGISTRY/NAME:TAG")
+        raise ValueError(f"{text!r} is not an image name; use REGISTRY/NAME:TAG")
     return text
 
 
@@ -80,7 +82,7 @@ class Address:
             return cls(host_name(text), DEFAULT_PORT)
         found = _HOST_AND_PORT.fullmatch(text)
         if found is None or not 0 < int(found[3] or DEFAULT_PORT) < 65536:
-            raise ValueError(f"{text!r} is no address; write HOST, HOST:PORT or [IPV6]:PORT")
+            raise ValueError(f"{text!r} is not an address; use HOST, HOST:PORT or [IPV6]:PORT")
         host = host_name(found[1] or found[2] or "")
         if host in ENDPOINT_KINDS:
             raise ValueError(f"{host!r} would be read as a protocol; write the host's full name")

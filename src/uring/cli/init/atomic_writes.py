@@ -26,7 +26,7 @@ _LIST = rf"\[(?:{_STRING}|#.*\n|[\s,])*\]"
 def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
     """Let git ignore the files in ``folder``, unless it has rules already."""
     with suppress(FileExistsError):
-        text = f"# These files contain secrets of a cluster of uring.\n{pattern}\n"
+        text = f"# These files contain a uring cluster's secrets.\n{pattern}\n"
         write_files(folder, {".gitignore": text.encode()})
 
 
@@ -34,7 +34,7 @@ def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
 def new_folder(path: Path, mode: int) -> Iterator[Path]:
     """Yield a folder whose content appears at ``path`` only if the block succeeds."""
     if os.path.lexists(path) and not (path.is_dir() and not any(path.iterdir())):
-        raise ValueError(f"{path} exists, and nothing is overwritten")
+        raise ValueError(f"{path} exists, and will not be overwritten")
     is_new = not path.exists()
     path.mkdir(0o700, parents=True, exist_ok=True)
     # The folder itself is not replaced, because it may be the working directory or a mount point.

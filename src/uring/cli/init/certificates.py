@@ -89,7 +89,7 @@ def renewed(
         old = x509.load_pem_x509_certificate(pem)
         old.verify_directly_issued_by(authority.certificate)
     except (ValueError, TypeError, InvalidSignature):
-        raise ValueError("it is no certificate of the authority of this cluster") from None
+        raise ValueError("it was not issued by this cluster's certificate authority") from None
     key = old.public_key()
     if not isinstance(key, ec.EllipticCurvePublicKey):
         raise ValueError("it was not created by uring")

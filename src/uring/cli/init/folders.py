@@ -99,7 +99,7 @@ class ClusterFolder:
             try:
                 names.append(host_names(x509.load_pem_x509_certificate(pem)))
             except ValueError:
-                raise InputError(str(file), "it is no certificate in the format PEM") from None
+                raise InputError(str(file), "it is not a PEM certificate") from None
             own.append([node_name(node_id), *address.names])
         common = [name for first in names[:1] for name in first if all(name in x for x in names)]
         return [name for name in common if not all(name in each for each in own)]
@@ -140,7 +140,7 @@ class ClusterFolder:
         """Write the folder of a node that an admin then adds to the cluster; return its ID."""
         authority, others = self._authority(), self.addresses()
         if not others:
-            raise ValueError(f"{self.path} has no folder of a node, so the members are unknown")
+            raise ValueError(f"{self.path} contains no node folders, so the members are unknown")
         _require_distinct([*others.values(), address])
         node_id = node_id or max(others) + 1
         joining = templates.joining(list(others.values()))
@@ -193,7 +193,7 @@ class ClusterFolder:
         authority, certificates = self._authority(), {}
         files = {self.node(each) / "node.pem": names for each in self.node_ids()}
         if not files:
-            raise ValueError(f"{self.path} has no folder of a node")
+            raise ValueError(f"{self.path} contains no node folders")
         files |= dict.fromkeys(sorted(self.path.glob("*/client.pem")), ())
         for file, more_names in files.items():
             pem = read_pem(file)
@@ -242,7 +242,8 @@ class ClusterFolder:
     def _authority(self) -> KeyPair:
         if not self.exists:
             raise ValueError(
-                f"{self.path} has no authority; name the folder that `uring init` wrote: --dir DIR"
+                f"{self.path} contains no certificate authority; name the folder that `uring "
+                "init` wrote: --dir DIR"
             )
         folder = self.path / "authority"
         texts = read_pem(folder / "ca.pem"), read_pem(folder / "ca.key")

@@ -43,7 +43,7 @@ def _containers_created(folder: ComposeFolder | KubernetesFolder, has_settings: 
         ]
         start = "\n  ".join(commands)
     click.echo(f"""\
-Wrote {folder.path}.  It has the keys and the admin token, so only you can open it.
+Wrote {folder.path}.  It contains the keys and the admin token, so only you can open it.
 Start the cluster:
 
   {start}
@@ -53,7 +53,7 @@ Start the cluster:
 
 def _first_write(folder: ClusterFolder, has_settings: bool) -> str:
     if has_settings:
-        use = f"The command uring now uses this cluster (see {default_path()}):\n"
+        use = f"The uring command now uses this cluster (see {default_path()}):\n"
     else:
         settings = _quoted(folder.admin.absolute() / "config.toml")
         use = f"To use this cluster:\n\n  export URING_SETTINGS={settings}"
@@ -63,8 +63,8 @@ def _first_write(folder: ClusterFolder, has_settings: bool) -> str:
 def _machines_created(folder: ClusterFolder, names: Sequence[str], has_settings: bool) -> None:
     addresses = folder.addresses()
     contents = {folder.node(node_id): f"for {each}" for node_id, each in addresses.items()}
-    contents[folder.admin] = "the admin token, and the settings of the command uring"
-    contents[folder.path / "authority"] = "signs certificates; copy it to no node"
+    contents[folder.admin] = "the admin token, and the settings for the uring command"
+    contents[folder.path / "authority"] = "signs certificates; never copy it to a node"
     width = max(len(str(path)) for path in contents)
     table = "\n".join(f"  {path!s:{width}}  {text}" for path, text in contents.items())
     click.echo(f"""\
@@ -72,7 +72,7 @@ Wrote these folders:
 
 {table}
 
-Copy the folder of each node to its machine (scp -rp), and start the node there, for example:
+Copy each node's folder to its machine (scp -rp), and start the node there, for example:
 
 {_how_to_start(folder, 1)}
 
@@ -108,7 +108,7 @@ Then add it to the cluster:
 def founder_changed(configuration: Path) -> None:
     click.echo(f"""\
 Copy {configuration} to its node again, which needs no restart.  With the
-old file, that node would found a second cluster if it lost its disk.
+old file, that node would create a second cluster if it lost its disk.
 """)
 
 
@@ -121,7 +121,7 @@ def renewed(folder: ClusterFolder, certificates: Mapping[Path, x509.Certificate]
         )
     elif isinstance(folder, KubernetesFolder):
         click.echo(f"""
-Copy the files of clients to them.  The nodes use theirs without a restart, after this command:
+Copy each client's files to it.  The nodes use theirs without a restart, after this command:
 
   kubectl apply -f {_quoted(folder.secrets)}""")
     else:
@@ -135,7 +135,7 @@ def certificates_required(folder: ClusterFolder) -> None:
     elif isinstance(folder, KubernetesFolder):
         deliver = f"apply {folder.secrets}, and "
     click.echo(f"""\
-The files uring.toml in {folder.path} now require certificates of clients, and the admin has one.
+The uring.toml files in {folder.path} now require client certificates, and the admin has one.
 When all programs have theirs, {deliver}restart one node at a time.""")
 
 

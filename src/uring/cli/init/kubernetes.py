@@ -35,7 +35,7 @@ def namespace_name(text: str) -> str:
     """Raises ValueError unless Kubernetes accepts this name."""
     if not re.fullmatch(_NAMESPACE, text):
         raise ValueError(
-            f"{text!r} is no name of a namespace; use up to 63 small letters, digits and hyphens"
+            f"{text!r} is not a valid namespace; use up to 63 lowercase letters, digits and hyphens"
         )
     return text
 

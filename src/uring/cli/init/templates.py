@@ -42,7 +42,7 @@ def container_configuration(node_id: int, address: Address, membership: str) -> 
 id = {node_id}
 advertise = "{address}"
 endpoint = "ssl:{address.port}"
-# For health checks, which have no certificate to show.
+# For health checks, which present no client certificate.
 http = "ssl:9080"
 data-dir = "/data/node"
 backup-dir = "/backups"
@@ -62,7 +62,7 @@ def forming(members: Mapping[int, Address], token_digest: str) -> str:
     """Return the options with which the first nodes form their cluster."""
     cluster = ",".join(f"{node_id}={address}" for node_id, address in members.items())
     return f"""\
-# These can stay: they found a cluster only when all its nodes answer that their disks are empty.
+# These options can stay: they create a cluster only if all its nodes report empty disks.
 initial-cluster = "{cluster}"
 initial-wait-for-all = true
 initial-token = "{token_digest}"
@@ -76,7 +76,7 @@ def joining(peers: Sequence[Address]) -> str:
 
 def admin_settings(addresses: Sequence[Address]) -> str:
     return f"""\
-# Settings of the command uring.  The token has the role admin: keep it secret.
+# Settings for the uring command.  The token has the admin role, so keep it secret.
 {_cluster(addresses)}
 token-file = "${{config_dir}}/token"
 """
@@ -84,7 +84,7 @@ token-file = "${{config_dir}}/token"
 
 def client_settings(name: str, addresses: Sequence[Address]) -> str:
     return f"""\
-# Settings of the command uring for the client {name}.  Set URING_SETTINGS to the path of this file.
+# Settings for the uring command as the client {name}.  Set URING_SETTINGS to the path of this file.
 {_cluster(addresses)}
 cert = "${{config_dir}}/client.pem"
 key = "${{config_dir}}/client.key"
@@ -109,6 +109,6 @@ def systemd_unit() -> str:
         unit,
     )
     return f"""\
-# One node of uring.  It expects uring in the virtual environment /opt/uring, and the other files of
+# One uring node.  It expects uring in the virtual environment /opt/uring, and the other files of
 # this folder in /etc/uring.
 {unit}"""

@@ -87,7 +87,7 @@ class WebSocketConnection(Connection):
         try:
             replies = Counter(map(_decode, self._texts))
         except msgspec.DecodeError as error:
-            raise ProtocolError(f"{self.endpoint} does not answer as a node does") from error
+            raise ProtocolError(f"{self.endpoint} does not respond like a uring node") from error
         finally:
             self._texts.clear()
         samples = []

@@ -107,7 +107,7 @@ class UringServer(ProcessProtocol):
     def start(self) -> None:
         """Start the process.  The node serves a moment later."""
         if self.running:
-            raise RuntimeError(f"node {self.node_id} is running already")
+            raise RuntimeError(f"node {self.node_id} is already running")
         self._is_stopping, self._output, self._exit = False, b"", Deferred()
         self._exit.addCallback(self._call_on_exit)
         self.data_dir.parent.mkdir(parents=True, exist_ok=True)

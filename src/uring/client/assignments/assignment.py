@@ -79,7 +79,7 @@ class Assignment(FencedKey):
         if self.token > self._part.token:
             found = await self._calls.get(self._part.key, detail=True)
             if not holds(self._part.fence, found):
-                self._lose("another worker has its partition")
+                self._lose("another worker owns its partition")
         self._require_held()
 
     def _check(self) -> None:

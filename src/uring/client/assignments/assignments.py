@@ -70,7 +70,7 @@ class Assignments:
     ) -> None:
         check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
         if "/" in name or not name.isprintable():
-            raise InvalidValue(f"{name!r}: the name of a set has printable characters, and no /")
+            raise InvalidValue(f"{name!r}: a set's name must be printable and contain no /")
         self.name, self._context, self._keys = name, context, Keys(name)
         # With any other number, each partition would have to watch the items of many others.
         self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
@@ -180,7 +180,7 @@ class Assignments:
         check_number("max_items", max_items, 1)
         partitions = self.partitions
         if self._is_running:
-            raise RuntimeError(f"{self.name!r} is running already; call stop() first")
+            raise RuntimeError(f"{self.name!r} is already running; call stop() first")
         if partitions._joining is not None:  # it has run before
             partitions = self._partitions = self._new_partitions()
         shared = Work(runtime, work, max_items, partitions._stop_and_exit)

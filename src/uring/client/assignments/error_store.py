@@ -47,7 +47,7 @@ class ErrorStore:
             except UringError as error:
                 log = self._runtime.log
                 (log.info if is_transient(error) else log.warn)(
-                    "the errors of {part} are not stored: {error}",
+                    "could not store the errors of {part}: {error}",
                     part=self._part.title,
                     error=error,
                 )

@@ -24,8 +24,8 @@ RECOVERED_SECONDS = PAUSE_SECONDS_MAX
 """Work that has run for this long has recovered from its errors."""
 STUCK_SECONDS = 3.0
 """Work that is still running this long after losing its item is reported as stuck."""
-RETURNED = "the work has returned, although it still holds the item"
-STUCK = "the work does not stop, although it has lost the item"
+RETURNED = "the function returned while it still held the item"
+STUCK = "the function is still running after losing the item"
 
 
 class _NoRoom(Exception):
@@ -111,7 +111,7 @@ class Runner:
 
     def close(self) -> None:
         """Clean up after :meth:`serve`, even if it was cancelled before it started."""
-        self.item._lose("the worker stops")
+        self.item._lose("the worker is stopping")
         self._stop_limits.close()
 
     async def _attempt(self) -> None:

@@ -92,9 +92,9 @@ class _Outcome:
         except Exception as error:
             if not self._was_called or error is self._error:
                 raise
-            text = f"a hook of around_jobs has failed after {RUN}"
+            text = f"an around_jobs hook failed after {RUN}"
             self._run._runtime.log_error(text, error, **self._run._log_fields)
         if self._error is not None:
             raise self._error
         if not self._was_called:
-            raise RuntimeError("the job was not called, because a hook of around_jobs has failed")
+            raise RuntimeError("the job was not called, because an around_jobs hook failed")

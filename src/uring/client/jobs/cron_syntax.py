@@ -42,6 +42,6 @@ def warn_of_pitfalls(cron: str) -> None:
     if len(fields) == len(_FIELD_SIZES) and fields[0] == "*" and set(fields) != {"*"}:
         log.warn(
             "the cron expression {cron!r} is due every second of the minutes that it matches, "
-            "because six fields begin with the seconds; use five fields to run once a minute",
+            "because the first of six fields is the seconds; use five fields to run once a minute",
             cron=cron,
         )

@@ -226,7 +226,9 @@ class Job:
         try:
             seconds = check_delay("the result of backoff", self.options.backoff(failures))
         except Exception as error:
-            self._runtime.log_error(f"{RUN} gets the default backoff", error, **run._log_fields)
+            self._runtime.log_error(
+                f"using the default backoff for {RUN}", error, **run._log_fields
+            )
             seconds = default_backoff(failures)
         return math.ceil(seconds * 1000)
 

@@ -92,7 +92,7 @@ class Service:
         job = Job(self._context, function, options, self._exit, self._wake)
         if self._serving is not None:
             if self._is_running and not self._is_stopping:
-                raise RuntimeError(f"{self.name!r} is running already; call stop() first")
+                raise RuntimeError(f"{self.name!r} is already running; call stop() first")
             self._serving, self._waiter, self._is_stopping = None, None, False
         state = self._context.state
         self._job, job.is_stopping, state.workers[self] = job, self._is_stopping, None

@@ -118,7 +118,7 @@ class Run(FencedKey):
     def _check(self) -> None:
         if self._loss is None and self._runtime.seconds() >= self._deadline:
             self._is_overdue = True
-            self._lose("its time limit is over")
+            self._lose("it exceeded its time limit")
         if self._lease is not None:
             self._lease.check()
 

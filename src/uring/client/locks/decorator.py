@@ -82,7 +82,7 @@ class _NameFormatter(Formatter):
         text = super().format_field(value, format_spec)
         if text == object.__repr__(value):  # each process would take another lock
             raise InvalidValue(
-                f"{text} cannot name a lock, because it contains an address in memory; use an "
+                f"{text} cannot name a lock, because it contains a memory address; use an "
                 "attribute, as in {customer.id}"
             )
         return text
@@ -102,8 +102,8 @@ def _check_kind(function: Any, is_blocking: bool) -> None:
     inner = inspect.unwrap(function)  # other decorators, such as those of contextlib, hide the kind
     if inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner):
         raise InvalidType(
-            f"{function!r} is a generator, which would run after the lock is released; use a block "
-            "of client.lock() within it"
+            f"{function!r} is a generator, which would run after the lock is released; use `with "
+            "client.lock()` inside it"
         )
     if is_blocking and inspect.iscoroutinefunction(function):
         raise InvalidType(f"{function!r} is `async def`; lock it with uring.client.asyncio")

@@ -170,7 +170,7 @@ class Election:
         except UringError as error:
             if not is_transient(error):
                 raise
-            runtime.log.warn("the election {name} waits: {error}", name=self.name, error=error)
+            runtime.log.warn("will retry the election {name}: {error}", name=self.name, error=error)
             await runtime.sleep(RETRY_SECONDS)
         return candidacy.is_held and not self._is_stopping
 

@@ -155,8 +155,8 @@ class Lock(FencedKey):
         ]
         if count_holders(each.limit for each in (*own, self)) <= len(own):
             error = SelfDeadlock(
-                f"{self.title} is requested within its own block, and would never be free; it is "
-                f"held by {own[0].value!r}.  Locks are not reentrant: pass the outer one on"
+                f"{self.title} was requested inside its own block, which would deadlock; it is "
+                f"held by {own[0].value!r}.  Locks are not reentrant: reuse the outer lock"
             )
             error.holders = tuple(each.value for each in own)
             raise error
@@ -174,7 +174,7 @@ class Lock(FencedKey):
         deadline = self._runtime.seconds() + self.wait if self.wait else None
         try:
             while not await self._queue_up(deadline):
-                self._runtime.log.info("the place in the queue for {name} is lost", name=self.name)
+                self._runtime.log.info("lost the place in the queue for {name}", name=self.name)
         except GeneratorExit:
             self._in_loop(lambda: self._runtime.spawn(self.release()))
             raise
@@ -182,7 +182,9 @@ class Lock(FencedKey):
             raise await self._give_up(refusal) from None
         except OutcomeUnknown as error:
             await self._release(NAMING_SECONDS)
-            raise Unanswered(f"no node has answered for {self.title}: {error}") from error
+            raise Unanswered(
+                f"no node responded to the request for {self.title}: {error}"
+            ) from error
         except BaseException:
             await self.release()
             raise
@@ -202,7 +204,7 @@ class Lock(FencedKey):
         is_busy = (holders and holders.items) or (was_behind and holders is not None)
         if self.wait and not is_busy:
             return LockUnavailable(
-                f"no node has answered in time, so {self.title} was not acquired within "
+                f"no node responded in time, so {self.title} was not acquired within "
                 f"{self.wait:g} s; it may be free"
             )
         holders = holders or Holders()
@@ -245,7 +247,7 @@ class Lock(FencedKey):
                 self._report_loss("its key was removed")
         except (UringError, self._runtime.Cancelled) as error:  # the latter is the time-out
             log = self._runtime.log
-            log.info("{name} is released later: {error}", name=self.name, error=error)
+            log.info("could not release {name} yet: {error}", name=self.name, error=error)
 
     async def _abandon(self) -> None:
         """Stop waiting for the lock, or renewing its lease, because the client is closed.

@@ -109,7 +109,7 @@ class Report:
         try:
             await self._calls.txn(then=[put], repeatable=True)
         except UringError as error:
-            self._runtime.log.info("the report of a worker is not stored: {error}", error=error)
+            self._runtime.log.info("could not store a worker's report: {error}", error=error)
             return False
         return True
 

@@ -113,7 +113,7 @@ class Partition(FencedKey):
         if self._meter is not None:
             self._meter.add(float(amount))
 
-    def stop(self, next_: str | None, reason: str = "another worker gets it") -> None:
+    def stop(self, next_: str | None, reason: str = "it is moving to another worker") -> None:
         """Cancel the partition's work, so that it can move to the worker ``next_``.  Internal."""
         self.next = next_
         self._lose(reason)
@@ -124,7 +124,7 @@ class Partition(FencedKey):
         :meth:`Partitions.run` calls this automatically when the work fails five times in a row.
         """
         self._has_failed = True
-        self._lose("its work fails")
+        self._lose("its work failed")
 
     def _set_failing(self, is_failing: bool) -> None:
         if self._loss is None:

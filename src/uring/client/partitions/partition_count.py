@@ -25,7 +25,7 @@ async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
         return int(found.value)
     if wanted is None:
         raise NotFound(
-            f"there are no partitions {name!r}; specify their number: "
+            f"there are no partitions {name!r}; specify how many to create: "
             f"client.partitions({name!r}, count=...)"
         )
     return wanted

@@ -33,9 +33,9 @@ HURRY_SECONDS = 2.0
 
 def check_name(name: str) -> str:
     """Return ``name``, or raise ValueError if it is not a valid name for a partition set."""
-    if not check_text("the name of partitions", name) or "/" in name or not name.isprintable():
-        raise InvalidValue(f"{name!r}: the name of partitions has printable characters, and no /")
-    return check_length("the name of partitions", name, len(Keys("").owner(2**53, COUNT_MAX)))
+    if not check_text("the name of a partition set", name) or "/" in name or not name.isprintable():
+        raise InvalidValue(f"{name!r}: a partition set's name must be printable and contain no /")
+    return check_length("the name of a partition set", name, len(Keys("").owner(2**53, COUNT_MAX)))
 
 
 @define(eq=False)
@@ -214,7 +214,12 @@ class Partitions:
                 await self._membership.leave(self.grace)
         except UringError as error:
             log = self._runtime.log
-            log.info("{name} moves when the lease expires: {error}", name=self.name, error=error)
+            log.info(
+                "could not leave {name}, so its partitions will move when the lease expires: "
+                "{error}",
+                name=self.name,
+                error=error,
+            )
         except self._runtime.Cancelled:
             self._membership.discard()
             raise
@@ -343,7 +348,7 @@ class Partitions:
         while (ended := self._membership) is not None:
             await ended.until_over()
             ended.close()
-            self._runtime.log.info("a worker of {name} joins again", name=self.name)
+            self._runtime.log.info("this worker is rejoining {name}", name=self.name)
             while self._membership is ended:
                 try:
                     # The number may be gone, too: it was deleted, or an older backup was restored.

@@ -135,7 +135,7 @@ class Membership:
         if not self.has_ended:
             try:
                 if self._keeps_parts:
-                    self._stop_all("the worker stops")
+                    self._stop_all("the worker is stopping")
                     await self._store_stopped(grace)
                 else:
                     await self._store_worker("leaving")  # each partition moves when its work ends
@@ -144,7 +144,7 @@ class Membership:
                     "partitions move only when all work has stopped: {error}", error=error
                 )
             finally:  # also if this call is cancelled, because the lease then ends
-                self._stop_all("the worker stops")
+                self._stop_all("the worker is stopping")
         await self._until_idle(self._retire(grace))
         await self._lease.end()
 
@@ -181,7 +181,7 @@ class Membership:
     async def stop_work(self) -> None:
         """Tell all work to stop, and wait until it has finished."""
         self._is_leaving = True
-        self._stop_all("the worker stops")
+        self._stop_all("the worker is stopping")
         await self._changed.until(lambda: not self.parts)
 
     async def hand_back(self) -> None:
@@ -210,7 +210,11 @@ class Membership:
                 await self._store_worker("leaving")
                 return
             except UringError as error:
-                self._runtime.log.info("partitions wait longer: {error}", error=error)
+                self._runtime.log.info(
+                    "could not end the wait for this worker, so its partitions will move later: "
+                    "{error}",
+                    error=error,
+                )
 
     def discard(self) -> None:
         """Revoke the lease in the background, unless work is still running."""
@@ -249,7 +253,7 @@ class Membership:
     def _lease_lost(self, reason: str) -> None:
         if self._keeps_on and not self.has_ended:
             self._runtime.log.warn(
-                "the work on {name} continues although {reason}",
+                "the work on {name} is still running although {reason}",
                 name=self._partitions,
                 reason=reason,
             )
@@ -264,9 +268,9 @@ class Membership:
             try:
                 await self._calls.keep_alive(self._lease.id)
             except NotFound:
-                self._finish("the lease has ended")
+                self._finish("the lease expired or was revoked")
             except UringError as error:
-                self._runtime.log.info("a lease is not renewed: {error}", error=error)
+                self._runtime.log.info("could not renew a lease: {error}", error=error)
 
     def _finish(self, reason: str) -> None:
         """Stop all work, because the lease has ended, or the key of the worker is gone."""
@@ -304,7 +308,7 @@ class Membership:
                     break
                 about = msgspec.json.decode(keys[key].value)
                 self._know_drained(bool(about.get("drained")), changes.revision)
-        self._finish("the key of this worker is gone")
+        self._finish("this worker's key was deleted")
 
     async def _or_finish(self, work: Callable[[], Awaitable[None]]) -> None:
         """Await work without which this worker cannot go on."""
@@ -313,7 +317,7 @@ class Membership:
         except self._runtime.Cancelled:
             raise
         except Exception as error:
-            self._runtime.log.info("a worker joins again: {error}", error=error)
+            self._runtime.log.info("this worker is rejoining: {error}", error=error)
             self._finish(f"its changes cannot be watched: {error}")
 
     def _update(self, number: int, item: Item | None) -> None:
@@ -365,7 +369,7 @@ class Membership:
         if part._meter is not None:
             self._report.meters[part.number] = part._meter
         if self._is_leaving or part.next or not part.is_held:
-            part.stop(part.next, "the worker stops")
+            part.stop(part.next, "the worker is stopping")
         else:
             self._on_part(part)
 

@@ -40,7 +40,7 @@ class WorkerOptions:
         name = check_text("the name of a worker", self.name)
         if len(name) > NAME_LENGTH_MAX or any(each < " " or each == "\x7f" for each in name):
             raise InvalidValue(
-                f"{name!r}: the name of a worker has at most {NAME_LENGTH_MAX} characters, and no "
+                f"{name!r}: a worker's name must have at most {NAME_LENGTH_MAX} characters and no "
                 "control characters"
             )
         check_number("weight", self.weight, 1, WEIGHT_MAX)

@@ -47,7 +47,7 @@ class RateLimited(Exception):
         self._interval = interval
 
     def __str__(self) -> str:
-        return f"the rate limit {self.name!r} has no room for {self.retry_after:.3f} s"
+        return f"the rate limit {self.name!r} is exhausted; retry in {self.retry_after:.3f} s"
 
 
 class RateLimit:

@@ -166,7 +166,7 @@ class RingMember:
         return is_valid and vnode in self._owned and vnode not in self._frozen
 
     def _failed(self, failure: Any) -> None:
-        _log.failure("a node of the ring cannot go on", failure=failure)
+        _log.failure("a ring node cannot continue", failure=failure)
         self.stop()
 
     async def _until_done(
@@ -263,7 +263,7 @@ class RingMember:
                 await self._ask("Renew", lease=self._lease)
                 self._valid_until = max(self._valid_until, sent_at + self.ttl)
             except NotFound:
-                _log.warn("the lease of {name} is over; it joins again", name=self.name)
+                _log.warn("the lease of {name} has expired; rejoining the ring", name=self.name)
                 await self._until_done(self._join)
             except UringError as error:
                 _log.info("not renewed: {error}", error=error)
@@ -340,7 +340,7 @@ class RingMember:
             is_open = False
         except Exception as error:
             is_open = is_finished = is_open and getattr(error, "status", 500) >= 500
-            _log.info("vnode {vnode} is not handed over: {error}", vnode=vnode, error=error)
+            _log.info("could not hand over vnode {vnode}: {error}", vnode=vnode, error=error)
         if is_open and lease == self._lease:
             await self._until_done(self._join)  # the request has no effect after the old lease
         receiver = handoff["target"] if is_finished else ""

@@ -63,8 +63,7 @@ class Facade:
             return False
         if name not in _INHERITED:
             raise RuntimeError(
-                f"{self!r} belongs to the process that has forked this one; ask the client for "
-                "another one"
+                f"{self!r} belongs to the parent process; get a new one from the client"
             )
         return True
 
@@ -139,7 +138,7 @@ class Facade:
                 except StopAsyncIteration:
                     return
                 yield present(item)
-            raise RuntimeError("an iteration cannot continue in a forked child; begin another one")
+            raise RuntimeError("an iteration cannot continue in a forked child; start a new one")
         finally:
             # This may be a finalizer, which must not wait.
             loop.call_from_thread(lambda: start(items.aclose()))

@@ -275,7 +275,7 @@ class Transport(ABC):
         if answer.code == request.accepts:
             return answer, None
         if answer.rid is None and not _is_from_node(request, answer):
-            reason = f"{endpoint} did not answer as a node does ({answer.exception()})"
+            reason = f"{endpoint} did not respond like a uring node ({answer.exception()})"
             return None, request.unanswered(reason)
         return answer, answer.exception() if answer.code >= 400 else None
 

@@ -99,7 +99,7 @@ class Multiplexer(ABC):
         """End all feeds, and fail the calls that are safe to retry.  Other calls keep waiting."""
         for reply, _, command in list(self._calls.values()):
             if command.is_read or command.repeatable:
-                resolve(reply, f"{self.endpoint} is silent")
+                resolve(reply, f"{self.endpoint} is not responding")
         self.end_feeds()
 
     def _attach(self, rid: int, feed: Feed) -> None:
@@ -157,7 +157,7 @@ class Multiplexer(ABC):
             rid = (message if is_reply else next(iter(message.values()))).get("rid")
             call, feed = self._calls.get(rid) if is_reply else None, self._feeds.get(rid)
         except (ValueError, TypeError, AttributeError, StopIteration):
-            self.socket.abort("it does not answer as a node does")
+            self.socket.abort("it does not respond like a uring node")
             return
         if call is not None:
             resolve(call[0], message)

@@ -251,7 +251,8 @@ class NodeTransport(Transport):
             former.retire()
             if former.is_silent:
                 self._runtime.log.info(
-                    "{endpoint} is silent, and is left", endpoint=former.endpoint
+                    "{endpoint} is not responding; switching to another node",
+                    endpoint=former.endpoint,
                 )
                 former.give_up()
 

@@ -95,7 +95,7 @@ def authorization(token: str | None) -> dict[str, str]:
         return {}
     if not token or not token.isascii() or not token.isprintable() or " " in token:
         # The message does not repeat it: it may be a secret with a typing error.
-        raise ValueError("this is not a token, which has the form ID.SECRET and no spaces")
+        raise ValueError("this is not a token; a token has the form ID.SECRET, without spaces")
     return {"Authorization": f"Bearer {token}"}
 
 

@@ -80,7 +80,7 @@ class RestConnections:
             if self.is_idle:
                 self._rest()
         if sending.is_cancelled:
-            raise request.unanswered(f"{self._endpoint} is silent")
+            raise request.unanswered(f"{self._endpoint} is not responding")
         if self.closes_when_idle:
             await self.close()
         return sending.result()

@@ -219,7 +219,7 @@ class WebSocket:
                 width = 2 if size == 126 else 8
                 length = int.from_bytes(data[start : start + width])
                 if size > 127 or length > MESSAGE_BYTES_MAX:
-                    self.abort("the server has sent an invalid frame")
+                    self.abort("the server sent an invalid frame")
                     return
                 size, start = length, start + width
             if start + size > end:
@@ -245,12 +245,12 @@ class WebSocket:
         elif opcode in (_CONTINUATION, _TEXT, _BINARY):
             self._fragments += payload
             if len(self._fragments) > MESSAGE_BYTES_MAX:
-                self.abort("the server has sent a message that is too large")
+                self.abort("the server sent a message that is too large")
             elif kind & _FINAL:
                 message, self._fragments = bytes(self._fragments), bytearray()
                 self.on_text(message)
         elif opcode != _PONG:
-            self.abort("the server has sent an invalid frame")
+            self.abort("the server sent an invalid frame")
 
     def connection_lost(self, error: BaseException | None) -> None:
         self.is_open = self.is_connected = False

@@ -196,7 +196,7 @@ class Watch(Subscription[News]):
             try:
                 await self._subscribe()
             except Unavailable as error:
-                runtime.log.debug("a watch goes to another node: {error}", error=error)
+                runtime.log.debug("moving a watch to another node: {error}", error=error)
             except UringError as error:
                 self._rejection = error
             if self._is_full:

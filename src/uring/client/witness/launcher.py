@@ -194,7 +194,7 @@ def _inherited(runtime: Runtime) -> socket.socket | None:
         if descriptor and os.fstat(int(descriptor)).st_ino == int(inode):
             return socket.socket(fileno=os.dup(int(descriptor)))
     except (OSError, ValueError) as error:
-        runtime.log.info("the witness that started this process is not used: {error}", error=error)
+        runtime.log.info("cannot use the witness that started this process: {error}", error=error)
     return None
 
 

@@ -7,26 +7,26 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: "The process has ended or does not answer. Look at its last log line, which says why it stopped."
+          description: "The process has exited or is not responding. If it has exited, its last log line gives the reason."
       - alert: UringNoLeader
         expr: max by (job) (uring_has_leader or 0 * up{job="uring"}) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "No node knows a leader: nothing can be written"
-          description: "A majority of the voters must run and reach each other. See docs/operations/emergencies.md, and GET /cluster on each node."
+          summary: "The cluster has no leader and cannot accept writes"
+          description: "A majority of the voters must be running and able to reach each other. See docs/operations/emergencies.md, and GET /cluster on each node."
       - alert: UringQuorumAtRisk
         expr: sum by (job) (up{job="uring"}) <= floor(count by (job) (up{job="uring"}) / 2) + 1 and count by (job) (up{job="uring"}) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "One more failure and nothing can be written"
+          summary: "One more node failure will stop all writes"
       - alert: UringLeaderChanges
         expr: max by (job) (increase(uring_leader_changes_total[15m])) > 6
         labels: {severity: warning}
         annotations:
-          summary: "Leadership changes again and again"
-          description: "Slow disks, a loaded machine, or a network that loses packets: compare uring_log_write_seconds, uring_reactor_delay_seconds and uring_peer_round_trip_seconds."
+          summary: "The leader keeps changing"
+          description: "Likely causes are slow disks, an overloaded machine or packet loss. Compare uring_log_write_seconds, uring_reactor_delay_seconds and uring_peer_round_trip_seconds."
       - alert: UringFault
         expr: uring_faults > 0
         for: 10s
@@ -38,13 +38,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "One in a hundred synced writes of {{ $labels.instance }} takes more than 50 ms"
+          summary: "The p99 latency of synced writes on {{ $labels.instance }} exceeds 50 ms"
       - alert: UringDiskNearlyFull
         expr: uring_disk_free_bytes >= 0 and uring_disk_free_bytes < 1e9
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has less than 1 GB left; below the reserve it refuses writes"
+          summary: "{{ $labels.instance }} has less than 1 GB of free disk space; it will reject writes once it reaches its reserve"
       - alert: UringCertificateExpiresSoon
         expr: uring_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
@@ -54,12 +54,12 @@ groups:
         expr: uring_certificate_expiry_timestamp_seconds - time() < 2 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 2 days; then nobody can connect"
+          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 2 days; connections will fail unless you renew it"
       - alert: UringBackupFails
         expr: increase(uring_backup_failures_total[1h]) > 0 and changes(uring_backup_last_timestamp_seconds[1h]) == 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} fails to make its periodic backup; GET /status says why"
+          summary: "{{ $labels.instance }} cannot create its periodic backup; GET /status says why"
       - alert: UringBackupOld
         expr: (time() - (uring_backup_last_timestamp_seconds > 0) or uring_uptime_seconds) > 2 * (uring_backup_interval_seconds > 0) + 60
         for: 5m
@@ -70,19 +70,19 @@ groups:
         expr: uring_backup_foreign_clusters > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has found backups of another cluster: it may have lost its disk and founded an empty one"
+          summary: "{{ $labels.instance }} has found backups of another cluster: it may have lost its disk and created an empty cluster"
       - alert: UringMemberLags
         expr: max by (job) (uring_applied_index) - on (job) group_right () uring_applied_index > 10000
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is more than 10 000 entries behind"
+          summary: "{{ $labels.instance }} is more than 10,000 entries behind"
       - alert: UringReactorDelayed
         expr: histogram_quantile(0.99, rate(uring_reactor_delay_seconds_bucket[5m])) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is late with everything it does"
+          summary: "{{ $labels.instance }} has an overloaded event loop, which delays all requests"
   # Only the leader has these metrics.  "max by" keeps an alert when another node becomes the leader.
   - name: uring-work
     rules:
@@ -90,14 +90,14 @@ groups:
         expr: max by (job, name) (uring_schedule_crashes >= 2 unless uring_schedule_paused == 1)
         labels: {severity: critical}
         annotations:
-          summary: "The job of the schedule {{ $labels.name }} has ended its process {{ $value }} times in a row"
+          summary: "The job of the schedule {{ $labels.name }} has crashed its process {{ $value }} times in a row"
           description: "uring schedules show names the processes. uring schedules pause prevents further attempts."
       - alert: UringScheduleHangs
         expr: max by (job, name) (uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The job of the schedule {{ $labels.name }} has passed its time limit, or blocks its next run"
+          summary: "The job of the schedule {{ $labels.name }} has exceeded its time limit or is blocking its next run"
       - alert: UringScheduleFails
         expr: max by (job, name) (uring_schedule_failed == 1 unless uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
         for: 1m
@@ -113,13 +113,13 @@ groups:
         expr: max by (job, name) (uring_timers_crashing > 0)
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} timers of the set {{ $labels.name }} end their workers; uring doctor names them"
+          summary: "{{ $value }} timers of the set {{ $labels.name }} are crashing their workers; uring doctor names them"
       - alert: UringTimersHang
         expr: max by (job, name) (uring_timers_hanging > 0)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} timers of the set {{ $labels.name }} have passed their time limit, or block their next runs"
+          summary: "{{ $value }} timers of the set {{ $labels.name }} have exceeded their time limit or are blocking their next runs"
       - alert: UringTimersFail
         expr: max by (job, name) (uring_timers_failed > uring_timers_crashing + uring_timers_hanging)
         for: 1m
@@ -136,4 +136,4 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Nobody serves {{ $value }} partitions of {{ $labels.name }}; uring doctor says why"
+          summary: "No worker is running {{ $value }} partitions of {{ $labels.name }}; uring doctor says why"

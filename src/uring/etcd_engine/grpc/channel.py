@@ -294,7 +294,7 @@ def _response(method: Method[R], messages: list[bytes]) -> R:
     except (IndexError, DecodingError):
         response = None
     if response is None or (response.header is None and method.has_header):
-        raise CallFailed("it does not answer as etcd does", Kind.IN_DOUBT)
+        raise CallFailed("it does not respond like etcd", Kind.IN_DOUBT)
     return response
 
 

@@ -392,7 +392,7 @@ class Connection:
         call.unread += h2.without_padding(payload) if flags & h2.PADDED else payload
         self._deliver(call)
         if flags & h2.END_STREAM:
-            self._end(call, CallFailed("the response has no status of gRPC", Kind.IN_DOUBT))
+            self._end(call, CallFailed("the response has no gRPC status", Kind.IN_DOUBT))
 
     def _deliver(self, call: Call) -> None:
         unread = call.unread

@@ -64,7 +64,7 @@ _MEANINGS: dict[str, tuple[type[UringError], str]] = {
     LEASE_EXISTS: (errors.Conflict, "a lease with this ID exists already"),
     KEY_NOT_FOUND: (
         errors.Conflict,
-        "the key does not exist, so that it has no value or lease to keep",
+        "the key does not exist, so it has no value or lease to keep",
     ),
     "duplicate key": (errors.BadRequest, "a transaction can change each key only once"),
     COMPACTED: (errors.Compacted, "the revision was compacted"),
@@ -75,7 +75,7 @@ _MEANINGS: dict[str, tuple[type[UringError], str]] = {
     ),
     TOO_LARGE[1]: (errors.TooLarge, _SIZE),
     TOO_LARGE[2]: (errors.TooLarge, _SIZE),
-    PERMISSION_DENIED: (errors.Forbidden, "the user of etcd has no permission for these keys"),
+    PERMISSION_DENIED: (errors.Forbidden, "the etcd user has no permission for these keys"),
     NO_SPACE: (
         errors.DiskFull,
         "etcd's database has reached its quota; compact and defragment etcd, or raise the quota, "

@@ -42,7 +42,9 @@ def read_prefix(app: Celery[Any]) -> str:
     with _checked():
         prefix = check_text("uring_prefix", _setting(app, "prefix", default))
         if not prefix or not prefix.isprintable():
-            raise ValueError(f"uring_prefix must be a text such as 'celery/shop/', not {prefix!r}")
+            raise ValueError(
+                f"uring_prefix must be a string such as 'celery/shop/', not {prefix!r}"
+            )
     return prefix
 
 
@@ -79,7 +81,7 @@ def _checked() -> Iterator[None]:
     try:
         yield
     except (ValueError, TypeError, OSError) as error:
-        raise ImproperlyConfigured(f"a setting uring_*, or a variable URING_*: {error}") from None
+        raise ImproperlyConfigured(f"a uring_* setting or URING_* variable: {error}") from None
 
 
 def _client(endpoints: Any = None, **options: Any) -> Client:

@@ -65,7 +65,7 @@ class DelayedSender:
                 )
         except Exception as error:
             if not self._is_stopping:
-                text = "beat: The tasks of send_later are not sent; they need access to timers/: %s"
+                text = "beat: Cannot send the tasks of send_later without access to timers/: %s"
                 log.warning(text, describe_error(error))
 
     def _start_relay(self) -> None:

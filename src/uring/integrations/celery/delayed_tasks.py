@@ -139,6 +139,6 @@ def _change(
 @cache
 def _warn_of_own_client() -> None:
     log.warning(
-        "changes of delayed tasks can be lost after their commit: the outbox uses the setting "
-        "URING, so move Celery's uring_endpoints, uring_token and the like there"
+        "changes to delayed tasks can be lost after they are committed: the outbox uses the "
+        "setting URING, so move Celery's uring_endpoints, uring_token and the like there"
     )

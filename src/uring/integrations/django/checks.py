@@ -39,7 +39,7 @@ def check_jobs(**arguments: Any) -> list[CheckMessage]:
             errors.append(Error("it is declared twice", hint, job.title, "uring.E003"))
         titles.add(job.title)
         if job.atomic and not router.allow_migrate_model(job.using, apps.get_model("uring.Fence")):
-            text = f"a router keeps the table of the application uring out of {job.using!r}"
+            text = f"a database router keeps the uring app's table out of {job.using!r}"
             hint = "atomic=True needs the table in the database of its transaction."
             errors.append(Error(text, hint, job.title, "uring.E004"))
     return errors

@@ -69,7 +69,7 @@ def client_configuration() -> Configuration:
             key=given.get("KEY"),
         )
     except (ValueError, TypeError, OSError) as error:
-        raise ImproperlyConfigured(f"URING, or a variable URING_*: {error}") from None
+        raise ImproperlyConfigured(f"URING or a URING_* variable: {error}") from None
 
 
 def name_prefix() -> str:

@@ -79,7 +79,7 @@ def change_timers(
             f"the database {chosen.alias!r} has no writable table {DjangoConnection.outbox_table}; "
             f"run manage.py migrate --database {chosen.alias}"
         )
-    _warn_once(f"changes of the timers {timers!r} can be lost after their commit: {reason}")
+    _warn_once(f"changes to the timers {timers!r} can be lost after they are committed: {reason}")
     change_on_commit(waiting, directly)
     return None
 
@@ -94,7 +94,7 @@ def _change_directly(
                 exists = outbox.exists()
             except Exception as error:  # also in an asynchronous view, or a test without databases
                 _warn_once(
-                    f"the timers {timers!r} are changed without regard to the outbox of the "
+                    f"the timers {timers!r} are being changed without checking the outbox of the "
                     f"database {alias!r}, which cannot be read: {type(error).__name__}"
                 )
                 continue

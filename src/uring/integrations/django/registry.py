@@ -74,7 +74,7 @@ class Job:
             return job.call_once(partial(self._call_in_transaction, run, is_committed))
         except Exception as error:
             if is_committed.is_set() and not is_local:  # a retry would call no hook again
-                raise GiveUp(f"an on_commit hook has raised {describe_error(error)}") from error
+                raise GiveUp(f"an on_commit hook raised {describe_error(error)}") from error
             raise
 
     def _call_in_transaction(self, run: Run, is_committed: Event) -> object:

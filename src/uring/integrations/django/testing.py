@@ -110,7 +110,7 @@ def run_job(
     else:
         raise ValueError(
             f"{function!r} is not a job of this kind; call run_job(function) for a schedule, and "
-            "run_job(function, timer) for the handler of timers"
+            "run_job(function, timer) for a timer handler"
         )
     return job.call(run, is_local=True)
 
@@ -120,6 +120,6 @@ def _fresh_node() -> AbstractContextManager[UringNode]:
         from uring.testbed.node import fresh_node
     except ModuleNotFoundError as error:
         raise ImportError(
-            "a node for tests needs the whole package uring, and only the client is installed"
+            "a test node needs the full uring package, but only the client is installed"
         ) from error
     return fresh_node()

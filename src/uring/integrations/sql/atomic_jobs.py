@@ -63,7 +63,7 @@ class AtomicJob:
         try:
             return self._call_once(job)
         except Superseded:
-            self.backend.log.info("%s is skipped: it is cancelled or replaced", self.run.title)
+            self.backend.log.info("%s is skipped: it was cancelled or replaced", self.run.title)
             # Relay the change first, so that the run is not recorded as finished.
             Outbox(self.backend).after_commit([timer_digest(self.run.name, str(self.run.timer))])
             return None
@@ -77,7 +77,7 @@ class AtomicJob:
                 try:
                     block.enter_context(atomic_with_row(backend, connection, ROW_SECONDS, record))
                 except RowBusy:
-                    backend.log.warning("%s waits for another transaction", run.title)
+                    backend.log.warning("%s is waiting for another transaction", run.title)
                     continue
                 except connection.IntegrityError as error:
                     self._skip(error)
@@ -120,7 +120,7 @@ class AtomicJob:
                 "an earlier attempt has committed its transaction, but an on_commit hook has "
                 "failed or was interrupted, and cannot be retried; see the log of that attempt"
             ) from None
-        self.backend.log.warning("%s is skipped: its effect is committed already", self.run.title)
+        self.backend.log.warning("%s is skipped: its effect is already committed", self.run.title)
 
     def _record_hooks(self) -> None:
         """Mark the row until the job's hooks have returned."""

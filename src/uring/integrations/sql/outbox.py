@@ -58,7 +58,7 @@ class Outbox:
         except RowBusy:
             pass
         except Exception:
-            backend.log.exception("cannot relay timers after a commit; they wait in the outbox")
+            backend.log.exception("cannot relay timers after a commit; they remain in the outbox")
         if sweeper is not None:
             backend.wait(sweeper.start())
 
@@ -76,7 +76,9 @@ class Outbox:
                     if isinstance(error, UringError) and not is_transient(error):
                         raise
                     sweeper.unreachable = timers
-                    self.backend.log.warning("timers wait in the outbox for the cluster: %s", error)
+                    self.backend.log.warning(
+                        "timers remain in the outbox until the cluster is available: %s", error
+                    )
             if sweeper.unreachable or (deleted < len(batch) and table.read(batch)):
                 is_done = False
         return is_done

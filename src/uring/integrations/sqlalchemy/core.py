@@ -38,7 +38,7 @@ class Core:
         keep_days: int,
     ) -> None:
         if not callable(sessions):
-            raise TypeError(f"pass a factory of sessions, such as a sessionmaker, not {sessions!r}")
+            raise TypeError(f"pass a session factory, such as a sessionmaker, not {sessions!r}")
         if not isinstance(metadata, MetaData):
             raise TypeError(f"pass a MetaData, such as Base.metadata, not {metadata!r}")
         if "/" in check_text("prefix", prefix) or not prefix.isprintable():

@@ -95,7 +95,7 @@ class Jobs:
         if job is None:
             raise ValueError(
                 f"{function!r} is not a job of this kind; call run_job(function) for a schedule, "
-                "and run_job(function, timer) for the handler of timers"
+                "and run_job(function, timer) for a timer handler"
             )
         service = job.make_service()
         if timer is None:

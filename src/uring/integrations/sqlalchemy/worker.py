@@ -25,7 +25,7 @@ class Worker:
 
     def start(self) -> None:
         if self._is_running:
-            raise RuntimeError("the worker of this database is running already")
+            raise RuntimeError("the worker of this database is already running")
         self._is_running = True
         try:
             # Each run would fail without the tables, and this worker would take them from others.

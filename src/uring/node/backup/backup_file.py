@@ -74,7 +74,7 @@ class BackupReader:
 
     def __attrs_post_init__(self) -> None:
         if self._take(len(MAGIC)) != MAGIC:
-            raise BackupDamaged("this is not a backup of uring, or it has another version")
+            raise BackupDamaged("this is not a uring backup, or it has an unsupported version")
         self.manifest = _decoded(self._next_block(), Manifest)
         self._first_chunk = self._next_block()
 

@@ -39,7 +39,7 @@ VERIFY_BYTES_PER_SECOND = 1 << 20
 """The slowest disk that can verify a backup without a timeout."""
 OTHER_CLUSTERS_MAX = 8
 """The most clusters in the status, which is part of every health report."""
-_HANGS = "the disk of --backup-dir does not answer"
+_HANGS = "the disk of --backup-dir is not responding"
 
 T = TypeVar("T")
 

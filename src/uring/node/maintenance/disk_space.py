@@ -85,7 +85,7 @@ class DiskSpace:
         if not reserve or self.context.facts()["disk_free"] >= reserve * factor:
             return ""
         self._release(reserve // 10)
-        return "the disk has less than its reserve left: no new data is taken"
+        return "the disk has less than its reserve left: new data is rejected"
 
     def _check_quota(self, factor: float) -> str:
         """If the keys exceed the quota, release space and return the problem."""
@@ -94,7 +94,7 @@ class DiskSpace:
         if not quota or sum(sizes) * factor <= quota:
             return ""
         self._release(quota // 50)
-        return f"the keys exceed --quota-mb ({quota >> 20}): no new data is taken"
+        return f"the keys exceed --quota-mb ({quota >> 20}): new data is rejected"
 
     def reported(self, node_id: int, is_low: bool) -> None:
         (self.low.add if is_low else self.low.discard)(node_id)
@@ -106,6 +106,6 @@ class DiskSpace:
             return None
         whose = "this node" if own in self.low else f"the leader, node {leader}"
         return DiskFull(
-            f"the disk of {whose} is nearly full, or its --quota-mb is used up, so that nothing "
-            "was written; add space, or delete keys: reads and deletes still work"
+            f"the disk of {whose} is nearly full, or its --quota-mb is used up, so nothing was "
+            "written; add space, or delete keys: reads and deletes still work"
         )

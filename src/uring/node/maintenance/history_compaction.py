@@ -149,8 +149,8 @@ class HistoryCompaction:
             return
         self._warned = now
         context.log.warn(
-            "the history has reached its cap of {mib} MiB, so that recent revisions are "
-            "compacted, and clients that need them must read all keys again; {advice}",
+            "the history has reached its cap of {mib} MiB, so recent revisions are compacted, "
+            "and clients that need them must read all keys again; {advice}",
             mib=cap >> 20,
             advice="free space on the disks of all members"
             if cap == self._disk_cap

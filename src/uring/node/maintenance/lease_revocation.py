@@ -67,5 +67,5 @@ class LeaseEndings:
             self._answer(each, lambda result: type(result) is Lease and result.is_ending)
 
     def _answer(self, waiting: _Waiting, has_keys: Callable[[Any], int]) -> None:
-        unknown = OutcomeUnknown("the lease has ended, but some of its keys are not deleted yet")
+        unknown = OutcomeUnknown("the lease was revoked, but some of its keys are not deleted yet")
         call_back(waiting.done, [unknown if has_keys(each) else each for each in waiting.results])

@@ -14,9 +14,9 @@ from uring.peers.messages import Announce
 def other_data_directory(node_id: int) -> str:
     """Return the error message for a member that has lost its data directory."""
     return (
-        f"member {node_id} is known with another data directory; if its data is lost, "
-        f"add it anew: uring members remove {node_id} && uring members add {node_id} "
-        f"(DELETE /node/{node_id} and POST /node/{node_id})"
+        f"member {node_id} was registered with another data directory; if its data is lost, add "
+        f"it again: uring members remove {node_id} && uring members add {node_id} (DELETE "
+        f"/node/{node_id} and POST /node/{node_id})"
     )
 
 
@@ -136,7 +136,7 @@ class Admission:
             return add
         if problems:
             peers = ", ".join(f"{each['address']} ({each['reason']})" for each in problems)
-            return f"it reaches no member at {peers}; start one, then {add}"
+            return f"it cannot reach any member at {peers}; start one, then {add}"
         return f"{add}; the first node of a new cluster needs --bootstrap or --initial-cluster"
 
     def on_announce(self, announce: Announce) -> None:

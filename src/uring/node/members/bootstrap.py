@@ -148,8 +148,8 @@ class Bootstrap:
         if self.waits_for_all:
             remedy = "start them; if this node has had data, stop it, and mount its disk"
         return (
-            f"node {self.node.id} waits before it founds a cluster, because these peers do not "
-            f"answer and may belong to one: {', '.join(missing)}; {remedy}"
+            f"node {self.node.id} is waiting before it creates a cluster, because these peers do "
+            f"not answer and may belong to one: {', '.join(missing)}; {remedy}"
         )
 
     def _remind(self) -> None:
@@ -165,4 +165,4 @@ class Bootstrap:
             f"{node_id} (DELETE /node/{node_id})"
         )
         self.stop()
-        self.node.fail_stop(f"node {node_id} founds no cluster, because {why}; {remedy}")
+        self.node.fail_stop(f"node {node_id} will not create a cluster, because {why}; {remedy}")

@@ -207,7 +207,7 @@ class MembershipChanges:
             )
         if change.proposed == NEVER:
             return Unavailable("the change could not be proposed in time, and was not made")
-        reason = "the change was not committed in time, and may still be; see GET /status"
+        reason = "the change was not committed in time, but may still take effect; see GET /status"
         return OutcomeUnknown(reason)
 
     def _finish(self, change: PendingChange, error: UringError | None) -> None:
@@ -276,7 +276,7 @@ class MembershipChanges:
             return self.serving.unavailable()
         if idempotency.is_finished(context.directory.state, call):
             return Conflict(
-                "an earlier copy of this request was answered, and the cluster has changed since"
+                "an earlier attempt of this request was answered, and the cluster has changed since"
             )
         if not idempotency.is_valid(context.directory.state, call.stamp):
             return StampExpired(idempotency.STAMP_EXPIRED.reason)

@@ -84,7 +84,7 @@ class Timeline:
         before, self._swept = self._swept, now
         if before is not None and now - before > SILENT_SECONDS:
             seconds = round(now - before, 1)
-            text = f"{self._id} stood still for {seconds} s"
+            text = f"{self._id} stalled for {seconds} s"
             self._note(now, "stalled", text, node=self._id, seconds=seconds)
             for known in self._members.values():
                 known.patience = now

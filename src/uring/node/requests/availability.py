@@ -30,7 +30,7 @@ from uring.raft.types import Role
 
 ASKS_PER_ELECTION = 4
 """How often a node requests a read index per election time-out, if no client's read does."""
-CUT_OFF = "this node reaches no leader with a majority of the members"
+CUT_OFF = "this node cannot reach a leader that has a majority of the members"
 
 
 @define(eq=False)
@@ -180,7 +180,7 @@ class ServingStatus:
         was_member, self._was_member = self._was_member, self.is_member
         if was_member and not self._was_member:
             problem = self.unavailable()
-            self.context.log.warn("clients are not served any more: {why}", why=str(problem))
+            self.context.log.warn("stopped serving clients: {why}", why=str(problem))
             self.end_requests(problem)
 
     def leader_changed(self) -> None:

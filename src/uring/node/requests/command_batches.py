@@ -332,8 +332,8 @@ class Proposals:
             self.seconds(),
             Unavailable("the command could not be proposed in time, and was not carried out"),
             OutcomeUnknown(
-                "the command was not committed in time, and may still be: read before you write "
-                "again"
+                "the command was not committed in time, but may still take effect: read before "
+                "you write again"
             ),
         )
 

@@ -1,4 +1,4 @@
-# A cluster of uring.  You can edit this file; "uring init --add" only inserts a node.
+# A uring cluster.  You can edit this file; "uring init --add" only inserts a node.
 x-uring-node: &node
 ${image}
   restart: unless-stopped
@@ -8,7 +8,7 @@ ${image}
   security_opt: ["no-new-privileges:true"]
   environment:
     URING_CONFIG: /etc/uring/uring.toml
-    # For the command uring in the container.
+    # For the uring command in the container.
     URING_ENDPOINTS: https://127.0.0.1:8080
     URING_CA: /etc/uring/ca.pem
   networks:

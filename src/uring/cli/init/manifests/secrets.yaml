@@ -1,4 +1,4 @@
-# uring init writes this file again whenever it changes the folders of the nodes.  Keep it secret.
+# uring init writes this file again whenever it changes the nodes' folders.  Keep it secret.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -7,7 +7,7 @@ metadata:
 data:
 ${files}
 ---
-# For programs.
+# For your applications.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
-# A cluster of uring, for Kubernetes 1.28 or newer.  You can edit this file.
-# Programs connect to this service, which leads to the nodes that are ready.
+# A uring cluster for Kubernetes 1.28 or newer.  You can edit this file.
+# Programs connect to this service, which routes to the nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,7 @@ spec:
     - name: https
       port: 8080
 ---
-# The names of the nodes.  They must find each other before they can become ready.
+# DNS names for the nodes, which must find each other before they can become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -75,8 +75,8 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
-      # A machine with two pods would take the quorum with it, so a pod waits for one of its own.
-      # For a trial on fewer than three machines, remove this key.
+      # Losing a machine with two pods would lose the quorum, so each pod needs its own machine.
+      # To try uring on fewer than three machines, remove this key.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -101,7 +101,7 @@ spec:
                   fieldPath: metadata.labels['apps.kubernetes.io/pod-index']
             - name: URING_CONFIG
               value: /etc/uring/node-$(URING_ID)/uring.toml
-            # For the command uring in the container.
+            # For the uring command in the container.
             - name: URING_ENDPOINTS
               value: https://127.0.0.1:8080
             - name: URING_CA

@@ -256,7 +256,7 @@ class Runner:
     def _check(self, run: Run) -> None:
         worker, item = self._worker, self._worker.keys.get(run.key)
         if run._lease is not worker.lease:
-            run._lose("its lease has ended")
+            run._lose("its lease expired or was revoked")
         elif worker.revision >= run.token and (item is None or item.created != run.token):
             run._lose("its key was removed")
 

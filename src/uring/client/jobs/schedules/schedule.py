@@ -98,7 +98,7 @@ class Schedule(Service):
         timetable = self._timetable
         if timetable is None:
             raise InvalidValue(
-                'to be run, a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS'
+                'to run, a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS'
             )
 
         def serve(job: Job) -> Awaitable[None]:

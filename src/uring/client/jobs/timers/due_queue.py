@@ -211,8 +211,9 @@ class DueQueue:
         if zone not in self._unknown_zones:
             self._unknown_zones.add(zone)
             self._runtime.log.error(
-                "this worker leaves the timers in the time zone {zone!r} to other workers, because "
-                "it does not know the zone; upgrade the package tzdata, and restart it",
+                "this worker leaves the timers in the time zone {zone!r} to other workers, "
+                "because it does not know the zone; upgrade the tzdata package and restart the "
+                "worker",
                 zone=zone,
             )
         return False

@@ -111,7 +111,7 @@ class TimerWorker(JobSession):
 
     def _on_lease_lost(self) -> None:
         for run in list(self._job.runs):
-            run._lose("its lease has ended")
+            run._lose("its lease expired or was revoked")
 
     def _on_closed(self) -> None:
         super()._on_closed()
@@ -289,7 +289,7 @@ class TimerWorker(JobSession):
             done = None if read is None else done._replace(found=read.found)
         elif done is not None and not done.revision and own not in done.found:
             if lease is self.lease:
-                self.lose_lease("the lease has ended")
+                self.lose_lease("the lease expired or was revoked")
             done = None
         if done is None:
             self._queue.put_back(due)
@@ -359,7 +359,7 @@ class TimerWorker(JobSession):
         run = Run(context, lease, claim.key, name, begun.run_id, time, begun.attempts, token)
         run.timer, run.data, run._threads = due.name, data, self._threads.run
         if lease is not self.lease:
-            run._lose("its lease has ended")
+            run._lose("its lease expired or was revoked")
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes)
         await self._job.attempt(run, progress, mark, finish)
 

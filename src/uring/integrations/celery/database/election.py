@@ -137,7 +137,9 @@ class Candidate:
                     self._fatal = error
                     return
                 text = describe_error(error)
-                log.error("beat: Cannot be active, will retry: %s", text, exc_info=text != reported)
+                log.error(
+                    "beat: Cannot become active, will retry: %s", text, exc_info=text != reported
+                )
                 reported = text
                 self._stopped.wait(RETRY_SECONDS)
 

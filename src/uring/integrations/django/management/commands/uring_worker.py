@@ -40,7 +40,7 @@ class Command(BaseCommand):
         if not jobs:
             raise CommandError(
                 "there are no jobs; declare them with @schedule or @timers(...).handler in the "
-                "module jobs.py of an application in INSTALLED_APPS"
+                "jobs.py module of an app in INSTALLED_APPS"
             )
         try:
             self._check_tables()
