@@ -225,10 +225,10 @@ class ImportTests(SynchronousTestCase):
     """The imports of a command decide how long it takes."""
 
     def imported(self, *words: str, **environment: str) -> set[str]:
-        """Return the top-level modules that are loaded when ``uring`` has run."""
+        """Return the top-level modules that ``uring`` loads, without those that coverage loads."""
         code = (
-            "import atexit, sys; from uring.cli.main import main\n"
-            "atexit.register(lambda: sys.stderr.write('\\n' + ' '.join(sys.modules)))\n"
+            "import atexit, sys; before = set(sys.modules); from uring.cli.main import main\n"
+            "atexit.register(lambda: sys.stderr.write('\\n' + ' '.join({*sys.modules} - before)))\n"
             f"main({words!r}, 'uring')"
         )
         done = subprocess.run(
