@@ -21,8 +21,8 @@ _FINDINGS = {
         "Check the directory's path, owner and permissions.",
     ),
     Kind.PORT_TAKEN: (
-        "Another process uses the node's port. Run the doctor as root to see which one.",
-        "Choose another `--endpoint`. If the process is a proxy, check the node behind it.",
+        "Another process uses the node's port. Run `uring doctor` as root to identify the process.",
+        "Choose another `--endpoint`. If a proxy uses the port, check the node behind the proxy.",
     ),
     Kind.WRONG_CLUSTER: (
         "The endpoints belong to several clusters, or a `--peer` belongs to another cluster.",
@@ -44,9 +44,9 @@ _FINDINGS = {
         "packet loss.",
     ),
     Kind.WIPED: (
-        "A member was started without its data. If it used `--bootstrap`, it may have created a "
+        "A member was started without its data. With `--bootstrap`, the member may have created a "
         "second cluster.",
-        "Mount the member's disk, or [remove it and add it again]"
+        "Mount the member's disk, or [remove and re-add the member]"
         "(../operations/members.md#a-member-that-lost-its-disk).",
     ),
     Kind.ID_TAKEN: (
@@ -67,7 +67,7 @@ _FINDINGS = {
         "[limit](limits.md#adjustable-limits).",
     ),
     Kind.ALARM: (
-        "etcd, which stores the data, has raised the CORRUPT alarm.",
+        "The etcd cluster that stores uring's data has raised its CORRUPT alarm.",
         "Replace the damaged etcd member, and run `etcdctl alarm disarm`.",
     ),
     Kind.SLOW_DISK: (
@@ -75,10 +75,10 @@ _FINDINGS = {
         "Transfer leadership away from the node. Look for other programs using the disk.",
     ),
     Kind.DISK_FULL: (
-        "The quota is used up, or free space is low. Low means below twice `--disk-reserve-mb`, "
-        "below "
-        f"{size(disks.FREE_MIN)}, or below both {disks.FREE_SHARE * 100:g} % and "
-        f"{size(disks.FREE_ENOUGH)}.",
+        "The quota is used up, or free disk space is below a threshold. The threshold is "
+        f"{disks.FREE_SHARE * 100:g} % of the disk, capped at {size(disks.FREE_ENOUGH)}. "
+        f"The threshold is always at least {size(disks.FREE_MIN)} and at least twice "
+        "`--disk-reserve-mb`.",
         "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
     ),
     Kind.UNSERVED: (
@@ -87,27 +87,28 @@ _FINDINGS = {
     ),
     Kind.SET_ASIDE: (
         "A partition crashes every worker that runs it.",
-        "Check the workers' logs. Use `uring partitions pause` to stop retries, or `resume` to "
-        "retry now.",
+        "Check the workers' logs. Run `uring partitions pause` to stop retrying the partition, or "
+        "`resume` to retry it now.",
     ),
     Kind.CRASHING: (
-        "A worker that keeps crashing receives no partitions until it stays up.",
+        "A worker has crashed repeatedly, so it receives no partitions until it is stable.",
         "Check the worker's log.",
     ),
     Kind.PAUSED: ("An operator has paused partitions.", "`uring partitions resume`"),
     Kind.IDLE: (
-        "A worker is not running the partitions that it owns. Either its work has not started "
-        f"within {BEGIN_SECONDS:g} s ({BEGIN_BY_LOAD_SECONDS:g} s when balancing by load), or has "
-        f"failed {FAILURES_REPORTED} times in a row, or the worker's key came from an import.",
-        "Check the worker's log, and restart it.",
+        f"A worker has not started its partitions within {BEGIN_SECONDS:g} s "
+        f"({BEGIN_BY_LOAD_SECONDS:g} s when balancing by load). The finding also appears if the "
+        f"`work` function fails {FAILURES_REPORTED} times in a row, or if the worker's "
+        "registration was imported or copied.",
+        "Check the worker's log, and restart the worker.",
     ),
     Kind.SEVERAL_OWNERS: (
-        "Some partitions have several owners because their keys were edited.",
+        "Some partitions have several owners because someone edited uring's internal keys.",
         "Wait. The partitions are reassigned once those owners stop.",
     ),
     Kind.NOT_STOPPING: (
-        f"A partition should have moved {STOP_SECONDS:g} s ago, but its work has not stopped.",
-        "Restart the worker. Set `stop_within` to limit how long work may take to stop.",
+        f"A worker is still running a partition {STOP_SECONDS:g} s after it was told to stop.",
+        "Restart the worker. Set `stop_within` to kill stuck workers automatically.",
     ),
     Kind.NOT_DRAINING: (
         "Drained workers keep their partitions, because no other worker can take them.",
@@ -115,16 +116,16 @@ _FINDINGS = {
     ),
     Kind.TOO_HEAVY: (
         "One partition's load exceeds a worker's fair share.",
-        "Add partitions with `uring partitions resize`. If one key causes the load, split its "
-        "work across keys.",
+        "Add partitions with `uring partitions resize`. If one key causes the load, split it "
+        "into several keys.",
     ),
     Kind.OLD_KEEPER: (
-        "On etcd, an older release is assigning the partitions, so load balancing, crash "
-        "isolation and pauses do not work.",
+        "A program with an older uring release is assigning partitions on etcd. That release "
+        "lacks load balancing, crash isolation and pausing.",
         "Upgrade and restart all programs that use partitions on etcd.",
     ),
     Kind.CRASHING_JOB: (
-        f"A job's process died in at least {SUSPECT_CRASHES} consecutive attempts.",
+        f"The process running a job has crashed at least {SUSPECT_CRASHES} times in a row.",
         "Check the worker's log and the kernel log. `uring schedules pause` or `uring timers "
         "cancel` "
         "prevents further attempts.",
@@ -156,13 +157,14 @@ _FINDINGS = {
         "Run the suggested start command.",
     ),
     Kind.FOREIGN_BACKUPS: (
-        "A member's `--backup-dir` has an unrelated cluster's backups. The node may have lost "
-        "its disk and created an empty cluster.",
+        "A member's `--backup-dir` contains an unrelated cluster's backups. The node may have "
+        "lost its disk and created an empty cluster.",
         "Mount the node's data disk, or [restore](../operations/backups.md#restoring-a-backup) "
         "one of those backups. If you do not need the backups, move them away.",
     ),
     Kind.FAILING_BACKUPS: (
-        "A member's latest periodic backup failed, is hanging, or is older than two intervals.",
+        "A member's latest periodic backup has failed, has hung, or is more than two backup "
+        "intervals old.",
         "Check the `--backup-dir` disk, and make a manual backup.",
     ),
     Kind.CERTIFICATE: (
@@ -174,9 +176,9 @@ _FINDINGS = {
         "Run `chmod 700` on [the directory](../internals/disk.md#permissions).",
     ),
     Kind.CLOCK: (
-        f"A node's clock is over {CLOCK_SECONDS:g} s off from the other nodes', or a worker's "
-        "[clock](schedules.md#clocks) is over a minute ahead. A node's clock affects only "
-        "certificates and log timestamps.",
+        f"A node's clock is off by more than {CLOCK_SECONDS:g} s, which affects only certificate "
+        "checks and log timestamps. The finding also appears if a worker's "
+        "[clock](schedules.md#clocks) is over a minute ahead.",
         "Correct the clock with `timedatectl` or `chronyc`.",
     ),
     Kind.TLS: (
@@ -188,7 +190,7 @@ _FINDINGS = {
         "Pass a `read` token with `--token-file`.",
     ),
     Kind.UNREACHABLE: (
-        "Nothing responds at an endpoint, or an `--engine` process cannot use etcd.",
+        "An endpoint does not respond, or a process started with `--engine` cannot use etcd.",
         "Check that the address is correct and the node is running.",
     ),
 }

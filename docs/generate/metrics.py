@@ -42,5 +42,5 @@ def _row(family: Metric) -> tuple[str, str, str]:
         labels.discard("name")  # the page explains this label once
     meaning = prose(family.documentation)
     if labels:
-        meaning += f" (label {', '.join(f'`{label}`' for label in sorted(labels))})"
+        meaning += f" (label: {', '.join(f'`{label}`' for label in sorted(labels))})"
     return f"`{family.name}{_SUFFIXES.get(family.type, '')}`", family.type, meaning

@@ -74,11 +74,11 @@ class Settings:
         False, "Create a new cluster with this node as its first member", short="b"
     )
     initial_cluster: str | None = _option(
-        None, "Nodes that form a new cluster automatically: 1=HOST:PORT,2=HOST:PORT,..."
+        None, "Initial members of a new cluster, as 1=HOST:PORT,2=HOST:PORT,..."
     )
     initial_wait_for_all: bool = _option(
         False,
-        "Form the --initial-cluster only after every node confirms it has no data",
+        "Create the cluster only after all initial members confirm they have no data",
     )
     initial_token: str | None = _option(None, "First admin token of a new cluster, as ID:SHA256")
     ring_size: int | None = _number(
@@ -116,7 +116,7 @@ class Settings:
         None, 4096, 2**50, "Like --snapshot-entries, but in bytes [default: half of the journal]"
     )
     trailing_entries: int = _number(
-        10_000, 0, 2**40, "Log entries to keep for lagging followers after compaction"
+        10_000, 0, 2**40, "Number of log entries kept after compaction, for lagging followers"
     )
     history_age_s: int = _number(600, 0, 366 * 86400, "History retention, in seconds")
     history_entries: int | None = _number(None, 8, 2**40, "Maximum revisions to keep")
@@ -127,7 +127,7 @@ class Settings:
         f"Maximum history size [default: {format_size(HISTORY_CAP_BYTES)}]",
     )
     client_compacts: bool = _option(
-        False, "Keep history until a client compacts it or it reaches a limit"
+        False, "Leave history compaction to clients, unless a size limit is reached"
     )
     etcd_progress_ms: int = _number(
         5000, 500, MILLISECONDS_MAX, "Progress notification interval for etcd clients"
@@ -137,7 +137,7 @@ class Settings:
     backup_keep: int = _number(24, 1, 2**20, "Backups to keep in --backup-dir")
     cluster_name: str = _option("", "Name shown in the dashboard")
     disk_reserve_mb: int = _number(
-        128, 0, 2**30, "Minimum free disk space for accepting new data, in MiB; 0 disables"
+        128, 0, 2**30, "Reject new data if less than this many MiB are free; 0 disables the check"
     )
     quota_mb: int = _number(
         0, 0, 2**30, "Maximum total size of keys and values, in MiB; 0 means unlimited"

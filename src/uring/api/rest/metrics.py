@@ -24,30 +24,30 @@ _HISTOGRAMS = {
     "log_write": ("log_write_seconds", "Time to write and sync a log batch"),
     "batch_entries": ("log_batch_entries", "Entries per synced log batch"),
     "commit": ("commit_seconds", "Time to commit and apply a batch of this node's writes"),
-    "apply": ("apply_seconds", "Time spent applying entries per event loop iteration"),
+    "apply": ("apply_seconds", "Time that one event loop iteration spends applying entries"),
     "reactor_delay": ("reactor_delay_seconds", "Event loop delay"),
 }
 _COUNTERS = {
-    "commands": ("commands_applied", "Client commands applied, including other nodes' commands"),
+    "commands": ("commands_applied", "Client commands applied, whichever node received them"),
     "entries": ("entries_applied", "Log entries applied"),
-    "leader_changes": ("leader_changes", "Times this node saw the leader change or disappear"),
-    "journal_waits": ("journal_waits", "Log writes that were throttled or waited for a flush"),
+    "leader_changes": ("leader_changes", "How often this node saw the leader change or disappear"),
+    "journal_waits": ("journal_waits", "Log writes delayed by throttling or a database flush"),
     "messages": ("websocket_messages", "WebSocket messages received"),
     "backups": ("backups", "Completed periodic backups"),
     "backup_failures": ("backup_failures", "Failed periodic backups"),
 }
 _PARTITION_DETAILS = {
     "partitions_paused": "Partitions paused by an operator",
-    "partitions_set_aside": "Partitions set aside for crashing their workers",
-    "partitions_too_heavy": "Partitions exceeding a worker's fair share of load",
+    "partitions_set_aside": "Partitions suspended because they keep crashing workers",
+    "partitions_too_heavy": "Partitions whose load exceeds one worker's fair share",
     "partition_workers_drained": "Drained workers",
     "partition_workers_on_probation": "Workers denied partitions after repeated crashes",
-    "partition_imbalance": "The busiest worker's load relative to its fair share",
+    "partition_imbalance": "The busiest worker's load divided by its fair share",
 }
 _SCHEDULES = {
     "overdue": ("schedule_overdue_seconds", "How late the next run is; 0 if on time"),
     "failed": ("schedule_failed", "Whether the last run failed"),
-    "crashes": ("schedule_crashes", "Consecutive attempts in which the process died"),
+    "crashes": ("schedule_crashes", "How many times in a row the job's process has crashed"),
     "hanging": ("schedule_hanging", "Whether a run has timed out or is delaying the next run"),
     "paused": ("schedule_paused", "Whether a schedule is paused"),
     "processes": ("schedule_processes", "Processes running a schedule"),
@@ -59,7 +59,7 @@ _TIMERS = {
     "running": ("timers_running", "Timers whose job is running"),
     "longest_run": ("timers_longest_run_seconds", "Age of the oldest running job"),
     "failed": ("timers_failed", "Timers whose last attempt failed"),
-    "crashing": ("timers_crashing", "Timers whose process died in several consecutive attempts"),
+    "crashing": ("timers_crashing", "Timers whose job has crashed several times in a row"),
     "hanging": ("timers_hanging", "Timers that have timed out or are delaying their next run"),
     "workers": ("timers_workers", "Workers running a timer set"),
 }
@@ -76,14 +76,14 @@ _GAUGES = {
     "waiting_bytes": "Size of pending commands",
     "waiting_reads": "Pending linearizable reads",
     "leases": "Number of leases; 0 on followers",
-    "cluster_version": "The cluster version this node has applied",
+    "cluster_version": "The current cluster version, as seen by this node",
     "cluster_version_supported": "The highest cluster version this node supports",
     "feature_level": "Alias of uring_cluster_version",
     "feature_level_supported": "Alias of uring_cluster_version_supported",
     "backup_last_timestamp_seconds": "Time of the newest periodic backup; 0 if none",
     "backup_last_bytes": "Size of the newest periodic backup",
     "backup_last_duration_seconds": "Duration of this process's last backup",
-    "backup_interval_seconds": "The backup interval, or 0 without --backup-dir",
+    "backup_interval_seconds": "The backup interval; 0 if --backup-dir is not set",
     "backup_foreign_clusters": "Number of other clusters with backups in --backup-dir",
     "disk_free_bytes": "Free space on the data disk; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
@@ -108,7 +108,7 @@ class NodeCollector(Collector):
         for name, text in _GAUGES.items():
             yield _gauge(name, text, gauges.get(name, status.get(name, 0)))
         roles = {role: int(role == status["role"]) for role in ROLES}
-        yield _labelled("role", "1 for the current role, otherwise 0", "role", roles)
+        yield _labelled("role", "1 for the node's Raft role, 0 for other roles", "role", roles)
         yield _gauge("has_leader", "Whether the node has a leader", status["leader"] is not None)
         yield _gauge("faults", "Number of faults in /status", len(status["faults"]))
         yield _labelled("limit", "Current value of each --limit", "name", self.bounds)
