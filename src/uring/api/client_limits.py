@@ -14,21 +14,23 @@ class Limits:
     body_bytes: int = 2 * VALUE_BYTES_MAX  # the largest value fits, even if JSON escapes a part
     """Maximum HTTP request body size.  Larger requests fail with status 413."""
     message_bytes: int = 2 * VALUE_BYTES_MAX
-    """Maximum WebSocket or gRPC message size.  Larger messages cause close code 1009."""
+    """Maximum WebSocket or gRPC message size.  Oversized WebSocket messages close the connection
+    with code 1009."""
     uri_bytes: int = 3 * KEY_BYTES_MAX + 512  # the longest key with every byte percent-escaped
     """Maximum length of an HTTP path and query.  Longer URLs fail with status 414."""
     batch_commands: int = 1024  # applying them takes some milliseconds
     """Maximum commands per batch.  Larger batches fail with status 400."""
     batch_answer_bytes: int = 8 * 1024 * 1024
-    """Maximum total size of a batch's replies.  Excess replies are replaced by errors."""
+    """Maximum total size of a batch's replies.  Replies that do not fit are replaced by errors."""
     in_flight: int = 4096
-    """Maximum pending commands per WebSocket.  Further commands wait in the socket."""
+    """Maximum pending commands per WebSocket.  At the limit, the node pauses reading."""
     subscriptions: int = 64  # each one has a buffer
     """Maximum subscriptions per WebSocket.  Further subscriptions fail with status 400."""
     streams: int = 10_000  # all threads and tasks of a process share one WebSocket
     """Maximum watches and locks per WebSocket.  Further watches or locks fail with status 400."""
     fragments: int = 4096  # even empty frames take memory
-    """Maximum frames per WebSocket message.  Additional frames cause close code 1008."""
+    """Maximum frames per WebSocket message.  Exceeding this limit closes the connection with code
+    1008."""
     turn_bytes: int = 256 * 1024
     """Maximum bytes per socket write.  Larger replies are sent in several writes."""
     backlog_bytes: int = 16 * 1024 * 1024
@@ -36,13 +38,13 @@ class Limits:
     connections: int = 20_000
     """Maximum client connections.  Additional connections fail with status 503."""
     token_failures: int = 20
-    """Maximum invalid tokens from one address.  Further invalid tokens fail with 429."""
+    """Maximum failed authentications per address.  Further failures return status 429."""
     token_failure_seconds: float = 60.0
     """The period over which ``token_failures`` are counted."""
     header_seconds: float = 5.0
-    """Timeout for receiving a request's headers, from its first byte."""
+    """Time allowed between a request's first byte and the end of its headers."""
     body_seconds: float = 30.0
-    """Timeout for receiving a whole request, from its first byte."""
+    """Time allowed between a request's first and last bytes."""
     idle_seconds: float = 60.0
     """The idle timeout between requests."""
     ping_seconds: float = 20.0

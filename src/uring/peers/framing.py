@@ -26,15 +26,15 @@ class PeerLimits:
     hello_seconds: float = 5.0
     """The handshake timeout between nodes."""
     frame_seconds: float = 10.0
-    """Timeout for receiving a peer's frame, from its first byte."""
+    """Time allowed between the first and last bytes of a peer's frame."""
     strangers: int = 64
     """Maximum unauthenticated peer connections.  Additional connections are closed."""
     strangers_per_address: int = 16
     """Like ``peer_strangers``, but per address."""
     silence_seconds: float = 5.0
-    """Timeout for a new connection's first bytes, which identify its protocol."""
+    """Time allowed for a new connection to send its first bytes."""
     undecided: int = 1024
-    """Maximum connections whose protocol is still unknown.  New ones displace the oldest."""
+    """Maximum connections not yet identified as client or peer.  The oldest are closed first."""
     clients_per_address: int = 5000
     """Like ``connections``, but per client address."""
 

@@ -42,7 +42,7 @@ def assignments(context: click.Context) -> None:
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option(
-    "--failing", is_flag=True, help="List only items whose work is failing or refuses to stop."
+    "--failing", is_flag=True, help="List only items whose callback is failing or will not stop."
 )
 @click.option(
     "--partition", type=click.IntRange(0), metavar="N", help="List only items in partition N."
@@ -95,7 +95,7 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
 @click.option("--data", type=JSON_DATA, help="Data that the worker receives as `item.data`.")
 @with_client
 def add(client: Client, settings: Settings, set_name: str, name: str, data: Any) -> None:
-    """Add the item NAME to SET.  Replacing an existing item's data restarts its work.
+    """Add the item NAME to SET.  If the item exists with different data, its callback restarts.
 
     For example: uring assignments add bots acme --data '{"team": 7}'
     """

@@ -31,7 +31,7 @@ RESERVE = 128 * MIB
 
 @contextmanager
 def file_errors(path: Path) -> Iterator[None]:
-    """Turn problems with the file at ``path`` into one line and an exit code."""
+    """Convert errors about the file at ``path`` into a one-line message and an exit code."""
     try:
         yield
     except (BackupDamaged, DirectoryError, OSError, ValueError) as problem:
@@ -78,7 +78,7 @@ def backup(settings: Settings, file: Path, force: bool) -> None:
 
 
 def by_progress(results: Sequence[ProbeResult]) -> tuple[list[str], dict[str, Exception]]:
-    """Return the addresses of members, the most up-to-date first, and why others are left out."""
+    """Return member addresses, most up-to-date first, and an error for each unusable address."""
     members = [each for each in results if each.own.get("member")]
     members.sort(key=lambda each: -int(each.status["applied_index"]))
     refusals: dict[str, Exception] = {}
@@ -114,7 +114,7 @@ def _existing(path: Path) -> Manifest | None:
 
 
 def _check(manifest: Manifest, before: Manifest | None) -> None:
-    """Raise UringError if a backup must not replace the earlier one."""
+    """Raise UringError unless the new backup may replace the existing one, ``before``."""
     if not manifest.cluster:
         raise Unavailable("the node belongs to no cluster")
     if before is not None and manifest.cluster != before.cluster:
@@ -132,7 +132,7 @@ def _check(manifest: Manifest, before: Manifest | None) -> None:
 def size_counter(
     directory: Path, advance: Callable[[int], None] = lambda size: None
 ) -> Callable[[int], None]:
-    """Return a function that passes on sizes, and raises OSError if the disk is nearly full."""
+    """Wrap the progress callback ``advance`` so that it raises OSError on a nearly full disk."""
 
     def add(size: int) -> None:
         if shutil.disk_usage(directory).free < RESERVE:

@@ -59,9 +59,9 @@ SECONDS = 10.0
 )  # fmt: skip
 @click.option(
     "--prefix", default=PREFIX, show_default=True,
-    help="Write the keys under this prefix, followed by a unique name.",
+    help="Prefix for the keys.  Each run appends a unique name.",
 )  # fmt: skip
-@click.option("--clean", is_flag=True, help="Only delete the keys left by a killed benchmark.")
+@click.option("--clean", is_flag=True, help="Delete a killed benchmark's keys, then exit.")
 @with_client
 def bench(
     client: Client,

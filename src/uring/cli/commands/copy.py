@@ -26,23 +26,23 @@ from uring.recipes.ephemeral_keys import is_keeper_key, is_worker_key
 
 FOLLOW_SECONDS = 1.0
 RAISE_SECONDS = 10.0
-"""The time for which a copy without --follow raises the revision."""
+"""How long a copy without --follow keeps trying to raise the target's revision."""
 PUT_BYTES_MAX = 1 << 20
-"""The size of the keys and values that are written together; etcd accepts 1.5 MiB."""
+"""Maximum total size of the keys and values in one write.  etcd accepts up to 1.5 MiB."""
 REFUSED_SHOWN = 20
 
 
 @define
 class Copy:
-    """Repeats a copy, and then transfers only what has changed."""
+    """A repeatable copy.  After the first pass, each pass transfers only what has changed."""
 
     _reader: EtcdClient
     _writer: EtcdClient
     _source: bytes
-    """The beginning of the keys at the source."""
+    """The prefix of the keys to copy, as stored at the source."""
     _target: bytes
     _prefix: bytes = b""
-    """The part of that beginning that clients see."""
+    """The part of ``_source`` that is visible to clients."""
     _known: dict[bytes, int] = field(factory=dict, init=False)
     """The keys that were copied, with the revisions of their last changes."""
     changed: int = field(default=0, init=False)
@@ -53,7 +53,7 @@ class Copy:
     """The keys that the target cannot store, with the reasons."""
 
     def run(self, advance: Callable[[int], object] = lambda keys: None) -> None:
-        """Copy what has changed; ``advance`` gets the number of keys in each page."""
+        """Copy what has changed, calling ``advance`` with the number of keys in each page."""
         present: dict[bytes, int] = {}
         self.leased = self.owners = 0
         for page in self._reader.pages(self._source):
@@ -145,7 +145,7 @@ def _copies(reader: EtcdClient, writer: EtcdClient, prefix: bytes) -> list[Copy]
 
 
 def _require_data_of_uring(reader: EtcdClient) -> None:
-    """Raise Stop if etcd:// was probably meant to stand for the keys of other programs."""
+    """Raise Stop if an etcd:// source holds no uring data, only other programs' keys."""
     if not reader.is_engine or reader.has_keys(reader.keys) or reader.has_keys(reader.rings):
         return
     try:
@@ -184,13 +184,14 @@ def copy(
 
     FROM and TO are etcd API addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379, optionally
     followed by ?ca=FILE&cert=FILE&key=FILE.  uring nodes must run with --etcd.  To log in to uring,
-    use any user name, with an access token as the password.  If uring uses etcd as its engine, give
-    an address like etcd://10.0.0.1:2379.  Rings are then copied too, unless you give a PREFIX.
+    use any user name, with an access token as the password.  If uring stores its data in etcd, use
+    an address like etcd://10.0.0.1:2379.  With an etcd:// address and no PREFIX, rings are copied
+    too.
 
-    Existing keys are overwritten; other keys are kept.  Leased keys and partition owners are
-    skipped, because your programs recreate them.  Stop your programs before copying, or use
-    --follow to shorten the downtime: start the copy, stop your programs, press Ctrl-C, and restart
-    them with the new address.
+    Existing keys are overwritten; other keys are kept.  Leased keys and partition assignments are
+    skipped, because your programs recreate them.  Stop your programs before copying.  For less
+    downtime, start the copy with --follow, stop your programs, press Ctrl-C, and restart the
+    programs with the new address.
 
     The target's revision is raised to match the source's, so that fencing tokens never decrease.
     The command warns you if it cannot raise the revision.

@@ -24,7 +24,7 @@ from uring.recipes.schedules.state import Missed
 from uring.runtime import threaded
 
 _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)}
-"""Exit codes of a command that has got the signal which also ends this process."""
+"""Exit codes of a child that was killed by the same signal that is stopping this process."""
 
 
 class CommandFailed(Exception):
@@ -62,7 +62,7 @@ class CommandFailed(Exception):
 @click.option(
     "--keep-output",
     is_flag=True,
-    help="Save the end of a failed attempt's output.  COMMAND's output goes to a pipe, not a "
+    help="Save the end of a failed attempt's output.  COMMAND then writes to a pipe, not a "
     "terminal.",
 )
 @TTL

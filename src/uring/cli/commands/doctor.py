@@ -34,7 +34,7 @@ DEPTH_MAX = 2
     "--config", "-c", type=UserPath(exists=True, dir_okay=False), help="A node's TOML file."
 )
 @click.option(
-    "--data-dir", "-d", type=UserPath(), help="The node's data directory, if not set in FILE."
+    "--data-dir", "-d", type=UserPath(), help="The node's data directory, if --config omits it."
 )
 @click.argument("words", nargs=-1, type=click.UNPROCESSED, metavar="[-- NODE-OPTIONS...]")
 @with_settings
@@ -43,9 +43,9 @@ def doctor(
 ) -> None:
     """Diagnose the cluster's problems and suggest commands to fix them.
 
-    The doctor queries every endpoint and all known members.  The doctor can also check a local
-    node's port, disk and files, even while the node is down.  Pass the node's --config file or its
-    command line: "uring doctor twist uring -e HOST:PORT -i 2".
+    The command queries every endpoint and all known members.  To also check a local node's port,
+    disk and files (even while it is down), pass the node's --config file or its command line:
+    "uring doctor twist uring -e HOST:PORT -i 2".
     """
     if data_dir and not (words or config):
         raise click.UsageError(
@@ -71,7 +71,7 @@ def doctor(
 def examine(
     settings: Settings, named: list[str], local: LocalNode | None = None
 ) -> tuple[ClusterView, list[Finding]]:
-    """Return the state of all clusters that ``named`` addresses lead to, and the findings."""
+    """Probe the ``named`` addresses, and return their clusters' state and the problems found."""
     results = probe_all(settings, dict.fromkeys(named), DEPTH_MAX)
     machine = Machine() if local is None else local.machine
     view = ClusterView(results, process=lambda address: listener_of(machine, address))
@@ -90,7 +90,7 @@ def examine(
 
 
 def is_clear(view: ClusterView) -> bool:
-    """Tell whether another probe could not show more: all is well, or no node answers."""
+    """Return whether further probes are pointless, because all is well or no node responds."""
     return not view.without_cluster and all(
         cluster.serves
         and all(result.read_error == "" for result in cluster.results)

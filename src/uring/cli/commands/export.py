@@ -57,7 +57,7 @@ class Export:
 
 
 class AwaitableClient:
-    """Lets a coroutine await the calls of the blocking client, in the thread of the command.
+    """Makes the blocking client's methods awaitable.  They still run in the calling thread.
 
     Exports and imports are coroutines, so that the simulator can run them.  They must not run in
     the client's event loop: a pipe could block it, and Ctrl-C would have no effect.

@@ -43,8 +43,9 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
     The input may also be a JSON array.
 
     Existing keys are overwritten; other keys are kept.  The keys of active locks, elections and
-    workers are skipped.  If you import them with --include-running, they block their locks and
-    partitions until their TTL expires.  Keys that are in use are never replaced.
+    workers are skipped.  If you import those keys with --include-running, their locks and
+    partitions are blocked until the keys expire.  Keys that running programs hold are never
+    replaced.
 
     A schedule that has run since the export keeps its state, so nothing runs twice.  Existing
     timers are never overwritten.

@@ -62,7 +62,7 @@ from uring.cli.settings_file import default_path
     *("node_id", "--id"),
     type=click.IntRange(1, 2**63 - 1),
     metavar="ID",
-    help="ID of the added node.  [default: the next ID]",
+    help="ID of the added node.  [default: the next unused ID]",
 )
 @click.option(
     *("names", "--name"),
@@ -274,7 +274,7 @@ def _change_settings(
     change: Callable[[Path], None],
     pattern: str = "admin/config.toml",
 ) -> list[Path]:
-    """Change the settings in the folder, and the user's if they are for its cluster.
+    """Apply ``change`` to the folder's settings files, and to the user's for the same cluster.
 
     Return the files that were changed.
     """

@@ -82,7 +82,7 @@ def _rows(lock: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
 
 
 def _process(turn: dict[str, Any]) -> str:
-    """Return the value of a turn, or its key if that may be data, or has no value."""
+    """Describe a holder or waiter by its value, or by its key if empty or not a lock key."""
     key = key_bytes(key_from_json(turn["key"]))
     if turn["value"] and is_lock_key(key, turn["lease"] or 0):
         return str(turn["value"])

@@ -80,7 +80,7 @@ def _cluster(settings: Settings) -> Cluster:
 @click.argument("address", required=False)
 @with_client
 def add(client: Client, settings: Settings, node_id: int, address: str | None) -> None:
-    """Add a node to the cluster.  ADDRESS is needed only if the node is not running yet."""
+    """Add a node to the cluster.  You can omit ADDRESS if the node is already running."""
     client.add_member(node_id, address and without_scheme(address))
     show(settings, {"id": node_id})
 

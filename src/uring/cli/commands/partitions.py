@@ -89,7 +89,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 
 
 def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
-    """Yield what is unusual.  Nodes of older releases lack some fields."""
+    """Yield a line for each unusual condition in a set.  Older nodes omit some fields."""
     for field, title in (("unserved", "not served"), ("paused", "paused")):
         if found.get(field):
             yield f"{title}: {as_text(found[field])}"

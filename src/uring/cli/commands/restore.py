@@ -46,8 +46,8 @@ def restore(
 ) -> None:
     """Create the data directory of a new single-node cluster from the backup FILE.
 
-    The command first shows the backup's cluster, time and key count.  A warning appears if another
-    backup in the same directory has far more data.
+    The command first shows the backup's cluster, time and key count.  The command warns you if
+    another backup in FILE's directory has far more data.
     """
     with file_errors(file):
         if check:

@@ -31,7 +31,7 @@ WEIGHT_MAX = 65535
 @click.group(invoke_without_command=True)
 @click.pass_context
 def ring(context: click.Context) -> None:
-    """Show or change the ring, which spreads vnodes (numbered parts of your work) over nodes."""
+    """Show or change the ring, which assigns vnodes (numbered shards of your data) to nodes."""
     if context.invoked_subcommand is None:
         context.invoke(show_)
 
@@ -57,7 +57,7 @@ def show_(client: Client, settings: Settings) -> None:
 @click.option(
     "--hold/--no-hold",
     default=None,
-    help="Keep a dead worker's vnodes for it (the default), or reassign them without their data.",
+    help="Reserve a dead worker's vnodes (the default), or reassign them without their data.",
 )
 @with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:

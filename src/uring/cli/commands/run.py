@@ -24,8 +24,8 @@ def run(name: str, command: tuple[str, ...]) -> None:
     For example, in a container: uring run jobs -- python worker.py
 
     If COMMAND is killed, its partitions fail over immediately.  You need this wrapper only if
-    COMMAND would be PID 1 in a container, where its death would also kill the helper process that
-    reports the crash.
+    COMMAND would otherwise be PID 1 in a container.  When PID 1 dies, so does the helper process
+    that would report the crash.
 
     Signals are forwarded to COMMAND, and URING_PARTITIONS is set to NAME.  "uring run" exits with
     COMMAND's exit code.
@@ -44,15 +44,15 @@ def require_executable(program: str) -> None:
 
 
 def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
-    """Replace this process by a smaller one, which runs ``command`` and passes signals on."""
+    """Replace this process with a witness that runs ``command`` and forwards signals to it."""
     words = [sys.executable, *interpreter_arguments(), *command]
     os.execve(sys.executable, words, {**os.environ, **variables})
 
 
 def reaping_orphans(act: Callable[..., None]) -> Callable[..., None]:
-    """Start this command again under a witness if it is the first process of a container.
+    """Decorate a command so that it restarts itself under a witness if it runs as PID 1.
 
-    That process inherits all orphans, which stay zombies until it waits for them.
+    PID 1 inherits all orphaned processes, which remain zombies until it reaps them.
     """
 
     @functools.wraps(act)

@@ -92,7 +92,7 @@ def remove(client: Client, settings: Settings, name: str) -> None:
 
 
 def _condition(found: dict[str, Any]) -> str:
-    """Nodes of 0.3 do not tell all of this."""
+    """Describe a schedule's state.  Nodes running 0.3 omit some of the fields."""
     retry_at = found.get("retry_at")
     conditions = {
         "paused": found["paused"],

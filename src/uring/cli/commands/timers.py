@@ -150,8 +150,8 @@ def history(
 def keep(client: Client, settings: Settings, set_name: str, duration: float | None) -> None:
     """Keep SET's history for DURATION, such as 7d, or print the current setting.
 
-    If DURATION is 0, workers delete the history.  A program that passes `keep=` overwrites this
-    setting when it starts.
+    A DURATION of 0 turns the history off, and workers then delete it.  A program that passes
+    `keep=` overwrites this setting when it starts.
     """
     client.timers(set_name)  # checks the name
     if duration is not None:
@@ -178,7 +178,7 @@ def _parse_time(text: str) -> datetime:
 @click.option(
     "--at",
     type=Parsed("time", _parse_time),
-    help="Run once, at this ISO 8601 time.  Include an offset or use --zone.",
+    help="Run once, at this ISO 8601 time.  Include a UTC offset or use --zone.",
 )
 @click.option("--cron", metavar="EXPRESSION", help="Run repeatedly, on this cron schedule.")
 @click.option("--every", type=Duration(), help="Run repeatedly, at multiples of this interval.")

@@ -28,12 +28,12 @@ def token() -> None:
     *("--prefix", "prefixes"),
     type=KEY_PREFIX,
     multiple=True,
-    help="Allow only keys with this prefix.  Repeatable.",
+    help="Limit access to keys with this prefix.  Repeatable.",
 )
 @click.option(
     "--certificate",
     is_flag=True,
-    help="Instead of a secret, accept the client certificate whose common name is NAME.",
+    help="Authenticate with the client certificate whose common name is NAME, not a secret.",
 )
 @with_client
 def add(

@@ -45,7 +45,7 @@ _FIRST_PORT, _LAST_PORT = 8081, 9081
     "--port",
     type=click.IntRange(1024, 65536 - NODES),
     metavar="PORT",
-    help=f"The first of {NODES} consecutive ports.  [default: free ports from {_FIRST_PORT}]",
+    help=f"The first of {NODES} consecutive ports.  [default: {_FIRST_PORT}, or higher if in use]",
 )
 @click.option(
     "--data-dir",
@@ -115,7 +115,7 @@ def _create_secure(folder: ClusterFolder, port: int) -> None:
 
 
 def _continue_secure(folder: ClusterFolder, port: int | None) -> None:
-    """Check the files of an earlier start, and renew their certificates."""
+    """Validate the files of an existing secure cluster, and renew its certificates."""
     addresses = list(folder.addresses().values())
     if len(addresses) != NODES or any(each.host != HOST for each in addresses):
         raise ValueError(
@@ -135,7 +135,7 @@ def _url(endpoint: str) -> str:
 
 
 def _free_port() -> int:
-    """Return the first of some free ports in a row.  Raises PortTaken if there are none."""
+    """Return the first of several consecutive free ports.  Raises PortTaken if there are none."""
     for port in range(_FIRST_PORT, _LAST_PORT, 10):
         with suppress(PortTaken):
             require_free(HOST, range(port, port + NODES))
@@ -170,7 +170,7 @@ Try these commands in another terminal:
 
 
 def _program() -> str:
-    """Return what starts this program in a shell like the one that started it."""
+    """Return the shell command that the user can type to run this program again."""
     found = shutil.which("uring")
     if found is not None and os.path.realpath(found) == os.path.realpath(sys.argv[0]):
         return "uring"
@@ -182,10 +182,10 @@ def _program() -> str:
 def run_cluster(
     make: Callable[[Any], Cluster], *, formed: Callable[[Cluster, float], None]
 ) -> None:
-    """Start the cluster that ``make(reactor)`` returns, keep it until a signal, stop it, and exit.
+    """Run the cluster returned by ``make(reactor)`` until a signal arrives, then exit.
 
-    ``formed`` is called when the cluster is ready, with the seconds that this took.  The exit code
-    is 0 after a signal, and 1 if the cluster did not start, or all of its nodes have ended.
+    ``formed`` is called when the cluster is ready, with the startup time in seconds.  The exit code
+    is 0 after a signal, and 1 if the cluster failed to start or all of its nodes have exited.
     """
 
     async def session(reactor: Any) -> None:
@@ -207,7 +207,7 @@ def run_cluster(
 
 
 async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> None:
-    """Start the cluster.  Raises NodeStopped when all nodes have ended."""
+    """Start the cluster.  Raises NodeStopped when all nodes have exited."""
     began = time.monotonic()
     await cluster.start()
     await cluster.join()
@@ -233,7 +233,7 @@ async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> No
 
 
 def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
-    """Run ``work(reactor)``, and exit with the exit code of what it raises."""
+    """Run ``work(reactor)``, and convert any exception into the matching exit code."""
 
     async def guarded(reactor: Any, ended: Deferred[None]) -> None:
         try:
