@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 
+# Partition and ring workers cannot use a session: after losing their lease, they must stop working
+# before they register again.
 class Session:
     """Keeps a leased key in ``folder`` from :meth:`open` until :meth:`close`.
 
