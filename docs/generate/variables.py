@@ -16,7 +16,8 @@ _OF_CLIENTS = {
     "URING_TIMEOUT": "The timeout for each call",
     "URING_TRUST_CLOCK": "`1` makes a worker trust its own [clock](schedules.md#clocks), even if "
     "it is far ahead of the cluster's",
-    "URING_UP_DIR": "Where `uring up` registers its cluster, instead of `/tmp/uring-UID`",
+    "URING_UP_DIR": "The directory where `uring up` registers its cluster "
+    "(default: `/tmp/uring-UID`)",
     "URING_OUTPUT": "CLI only: `text` or `json`",
     "URING_SETTINGS": "CLI only: the [settings file](command-line.md#which-cluster)",
     "URING_PATIENCE": "CLI only, deprecated: how long to keep retrying. When this variable is "

@@ -127,7 +127,7 @@ class UnsupportedEncoding(BadRequest):
 
 
 class WrongHost(BadRequest):
-    """The Host header does not name this node.  Check its --advertise and --allow-host options."""
+    """The Host header does not name this node.  To allow another name, use --allow-host."""
 
     code = "wrong_host"
     status = 421
@@ -162,7 +162,7 @@ class TooManyFailures(UringError):
 
 
 class InternalError(UringError):
-    """The node failed unexpectedly.  Its log has the details."""
+    """The node failed unexpectedly; see its log for details."""
 
     definite = False
 

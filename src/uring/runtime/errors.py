@@ -45,7 +45,7 @@ class WrongCertificate(TlsFailed):
 
 
 class CertificateRefused(TlsFailed):
-    """The node requires a client certificate, and the client has none that it accepts."""
+    """The node requires a client certificate, but the certificate is missing or was rejected."""
 
     code = "certificate_refused"
 
