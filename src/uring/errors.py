@@ -154,7 +154,7 @@ class TlsRequired(BadRequest):
 
 
 class TooManyFailures(UringError):
-    """This client address has sent too many invalid tokens."""
+    """Too many invalid tokens have come from this client's address."""
 
     code = "too_many_failures"
     status = 429
@@ -256,7 +256,7 @@ def error_class(code: object, status: int) -> type[UringError] | None:
 
 
 class NodeFailure(Exception):
-    """A task that the whole node depends on has failed.  This error is never sent to clients."""
+    """A background task that the node depends on has failed.  Clients never see this error."""
 
     stops_node = True
     """Whether the node shuts down if this error goes uncaught (see uring.server.log_observers)."""

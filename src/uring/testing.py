@@ -90,8 +90,8 @@ class TestingNode:
 async def start_node(*options: str) -> TestingNode:
     """Start an empty node in the running Twisted reactor, and return it once it is ready.
 
-    ``options`` are extra command-line options for the node.  Clients without endpoints use this
-    node until you call :meth:`TestingNode.stop`.
+    ``options`` are extra command-line options for the node.  A ``Client()`` without endpoints uses
+    this node until you call :meth:`TestingNode.stop`.
     """
     node = await _start(options)
     node._redirection.enter_context(redirected_to(node.endpoint))
@@ -136,8 +136,8 @@ def _reserve_address(ports: ExitStack) -> str:
 def running_node(*options: str) -> Iterator[TestingNode]:
     """Run an empty node in a background thread for the duration of a ``with`` block.
 
-    Yields a :class:`TestingNode`, which clients without endpoints use inside the block.
-    ``options`` are extra command-line options for the node.
+    Yields a :class:`TestingNode`.  Inside the block, a ``Client()`` without endpoints uses that
+    node.  ``options`` are extra command-line options for the node.
 
     Twisted's reactor keeps running in that thread until the process exits.  Tests that run the
     reactor themselves must use :func:`start_node` instead.

@@ -88,7 +88,7 @@ class FormerLeases:
 
 
 class LeaseCalls(KeyCalls):
-    """Key and lease calls for the holder of a lease.  ``former`` takes over abandoned leases."""
+    """The key and lease calls of a lease holder.  Abandoned leases are passed to ``former``."""
 
     def __init__(self, transport: Transport, limits: Limits, former: FormerLeases) -> None:
         super().__init__(transport, limits)

@@ -8,7 +8,7 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.transport import json_text
 
 TTL_SECONDS = 10.0
-"""The default TTL of leases, which is how long a lock stays held after its holder dies."""
+"""The default lease TTL, which is how long a lock stays held after its holder dies."""
 TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
 CONCURRENCY = 8
 """The default number of jobs that a timer worker runs at a time."""
@@ -18,7 +18,6 @@ _NEGATIONS = frozenset({"0", "f", "false", "n", "no", "none", "off"})
 
 
 def check_text(name: str, value: Any) -> str:
-    """Return ``value``, which must be a string."""
     if not isinstance(value, str):
         raise InvalidType(f"{name} must be a string, not {type(value).__name__}")
     return value
@@ -33,7 +32,6 @@ def check_length(what: str, name: str, added: int) -> str:
 
 
 def check_name(what: str, name: str, most: int) -> str:
-    """Return ``name``, which must be a string of 1 to ``most`` bytes."""
     if not check_text(what, name):
         raise InvalidValue(f"{what} must not be empty")
     if name.encode(errors="replace").decode() != name:
@@ -69,7 +67,6 @@ def check_flag(name: str, value: Any) -> bool:
 
 
 def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float("inf")) -> float:
-    """Return ``value``, which must be a number of seconds from ``least`` to ``most``."""
     if isinstance(value, bool) or not isinstance(value, int | float):
         raise InvalidType(f"{name} must be a number of seconds, not {value!r}")
     if not least <= value <= most:
@@ -84,12 +81,10 @@ def check_timeout(name: str, value: Any) -> float | None:
 
 
 def check_ttl(ttl: Any) -> float:
-    """Return ``ttl``, which must be a valid lease TTL in seconds."""
     return check_seconds("ttl", ttl, TTL_SECONDS_MIN, TTL_SECONDS_MAX)
 
 
 def check_number(name: str, value: Any, least: int = 0, most: int = 2**63 - 1) -> int:
-    """Return ``value``, which must be an integer from ``least`` to ``most``."""
     if isinstance(value, bool) or not isinstance(value, int):
         raise InvalidType(f"{name} must be an integer, not {value!r}")
     if not least <= value <= most:

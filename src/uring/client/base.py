@@ -101,8 +101,8 @@ class BaseClient(KeyCalls, ClusterCalls):
     async def close(self) -> None:
         """Stop this client's background work, and close its watches and connections.
 
-        Partition workers, schedules and elections all stop.  The call waits, for at most the
-        client's timeout, until other workers can take over the partitions.
+        Partition workers, schedules and elections all stop.  The call waits until other workers can
+        take over the partitions, but no longer than the client's timeout.
 
         Code that still holds a lock gets LockLost.  The lock becomes free when that code releases
         it, or when its lease expires.
@@ -270,10 +270,11 @@ class BaseClient(KeyCalls, ClusterCalls):
         :param cron: A cron expression, such as ``"0 3 * * *"``.
         :param every: The interval between runs, in seconds or as a timedelta.
         :param zone: The time zone in which ``cron`` is evaluated.
-        :param missed: Which missed runs to make up after downtime: "all", only the "last", or
-            "none".
+        :param missed: What to do about runs that were missed during downtime.  "all" executes each
+            of them, "last" executes only the most recent one, and "none" skips them.
         :param retries: How many times to retry a run whose job raises an exception.
-        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param ttl: If a worker's machine fails, other workers retry its jobs after this many
+            seconds.
         :param max_attempts: Give up on a run after this many attempts, including attempts that
             crashed the process.  By default, crashed runs are retried indefinitely.
         :param time_limit: How many seconds an attempt may take before it counts as failed.
@@ -296,7 +297,8 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         Any process can set, cancel or run the timers in the set.
 
-        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param ttl: If a worker's machine fails, other workers retry its jobs after this many
+            seconds.
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  This setting is stored in the cluster and applies to all processes.  None
             leaves it unchanged, and 0 turns the history off.
@@ -308,9 +310,9 @@ class BaseClient(KeyCalls, ClusterCalls):
     async def run_schedules(self) -> None:
         """Wait until all schedules and timer sets running in the background have stopped.
 
-        Call this after their ``start()`` methods to keep the process alive.  SIGTERM stops them
-        after their running jobs finish.  Cancellation or Ctrl-C interrupts the running jobs, which
-        other processes then retry.
+        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, the
+        running jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs
+        are interrupted instead, and other processes retry them.
         """
         from uring.client.jobs.lifecycle import run_all
 
@@ -366,9 +368,10 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         :param decode: A function that converts each stored value, such as ``json.loads``.  If the
             function raises an exception, the setting keeps its previous value.
-        :param lazy: In the blocking client, True loads the settings on the first read, so you do
-            not have to start them.  In the other clients, True lets the settings start while the
-            cluster is down.  Either way, reads raise Unavailable if no values could be loaded yet.
+        :param lazy: If True, the blocking client loads the values on the first read, so you do not
+            have to call ``start()``.  In asyncio and Twisted, you still call ``start()``, but it
+            succeeds even if the cluster is down.  Reading a setting raises Unavailable until the
+            values have been loaded.
         """
         from uring.client.live_settings import Settings
 
@@ -408,7 +411,7 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         :param assignments: The name of the set.
         :param count: How many partitions to spread the items over, rounded up to a power of two.
-            At most this many workers can be busy.
+            This is also the maximum number of workers that can own items.
         """
         from uring.client.assignments.assignments import Assignments
         from uring.client.partitions.worker_options import WorkerOptions
@@ -433,7 +436,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:
-        """Return :class:`Partitions`, which divides work into numbered shares among workers.
+        """Return :class:`Partitions`, a set of numbered shares of work that workers divide up.
 
         Each partition is owned by one worker at a time.  Raises ValueError or TypeError for an
         invalid argument.
@@ -441,10 +444,10 @@ class BaseClient(KeyCalls, ClusterCalls):
         :param partitions: The name of the partition set.
         :param count: The number of partitions.  It is used only if the set does not exist yet.
         :param name: This worker's name.  A named worker keeps its partitions across a restart.
-        :param grace: How many seconds a named worker has to come back after a graceful stop, before
-            its partitions move to other workers.
-        :param ttl: If this machine fails, its partitions move to other workers after this many
-            seconds.
+        :param grace: How many seconds a named worker's partitions stay reserved after it stops
+            gracefully.  If it has not restarted by then, they move to other workers.
+        :param ttl: If this worker's machine fails, its partitions move to other workers after this
+            many seconds.
         :param weight: The size of this worker's share, relative to other workers.
         :param zone: This worker's location, which other clients can read with
             :meth:`Partitions.owner`.

@@ -264,7 +264,7 @@ class ClusterCalls:
         return found[0] if found else None
 
     async def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
-        """Forcibly take the lock ``name`` away from its holders, and return who was removed.
+        """Forcibly take the lock ``name`` away from its holders, and return the removed holders.
 
         If ``token`` is given, only the holder or waiter with that fencing token is removed.  Each
         removed holder's lease is revoked, which deletes all keys attached to the lease.  Raises
@@ -275,7 +275,7 @@ class ClusterCalls:
         return await self._do("BreakLock", body, repeatable=False)
 
     async def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all leases, each with what it is used for and its first few keys.
+        """Return all leases, each with its purpose and the first few keys attached to it.
 
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """
@@ -319,7 +319,7 @@ class ClusterCalls:
             raise NotFound("this node has an older release, which cannot count items") from None
 
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all partition sets, each with its workers and any partitions not being served.
+        """Return all partition sets, each with its workers and any partitions that nobody serves.
 
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """

@@ -19,15 +19,13 @@ from uring.inputs.units import parse_duration
 from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 TIMEOUT_SECONDS = 10.0
-"""The default timeout, which outlasts both a leader election and a node's own timeouts."""
+"""The default timeout, which is long enough for a leader election or a node's own timeout."""
 _TIMEOUT_SECONDS_MIN = 0.001
 TESTING_VARIABLE = "URING_TESTING"
 """The variable that is set while a test node is running; see ``endpoint_override.py``."""
 
 
 class Configuration(NamedTuple):
-    """A client's validated settings."""
-
     endpoints: tuple[str, ...]
     etcd: str | None
     """The address of an etcd cluster.  If it is set, ``endpoints`` is ignored."""
@@ -36,9 +34,8 @@ class Configuration(NamedTuple):
     ca: str | None
     token: str | None
     certificate: tuple[str, str] | None = None
-    """The paths of the client certificate and its private key."""
     on_wait: Callable[[], None] | None = None
-    """Called once when no node is available, before the client tries them all again."""
+    """A callback that is called once if no node is available, before the client retries."""
     follows_tests: bool = False
     """Whether a running test node overrides the configured endpoints."""
 
@@ -193,7 +190,6 @@ def has_token_variable() -> bool:
 
 
 def token_in_environment() -> str | None:
-    """Return URING_TOKEN, or None if it is unset or empty."""
     return _bare_token(os.environ.get("URING_TOKEN", "")) or None
 
 

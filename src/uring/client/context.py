@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class Stoppable(Protocol):
-    """A worker that runs the user's code.  :meth:`Context.close` stops these first, and waits."""
+    """A worker that runs user code.  :meth:`Context.close` stops all workers first."""
 
     def stop(self) -> None: ...
     async def _until_stopped(self) -> None: ...
@@ -131,7 +131,7 @@ class Context:
         return self.state.calls
 
     def lease_calls(self, ttl: float) -> LeaseCalls:
-        """Return calls whose timeouts leave time to retry before a lease with this TTL expires."""
+        """Return a LeaseCalls that times out early enough to retry before the lease expires."""
         state = self.state
         return LeaseCalls(state.transport, state.transport.lease_limits(ttl), state.former_leases)
 

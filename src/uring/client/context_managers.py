@@ -1,4 +1,4 @@
-"""Cleans up after an ``async with`` block, even if its generator or coroutine is being closed."""
+"""Runs an ``async with`` block's cleanup, even if its generator or coroutine is being closed."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ async def end_block(
 def can_await(kind: Any, raised: tuple[Any, ...]) -> bool:
     """Return whether a block that is exiting with this exception may still await.
 
-    A coroutine must not await after GeneratorExit.  An asynchronous generator may await inside
-    ``aclose()``, but only an event loop with a finalizer hook guarantees that it is closed that
-    way.
+    A coroutine must not await after GeneratorExit.  An asynchronous generator may do so if it is
+    being closed by ``aclose()``.  That is guaranteed only if the event loop has installed a
+    finalizer hook.
     """
     if kind is not GeneratorExit:
         return True

@@ -55,7 +55,6 @@ def redirected_to(endpoint: str) -> Iterator[None]:
 
 
 def is_active() -> bool:
-    """Return whether a test in this process is currently using a test node."""
     return bool(_active)
 
 

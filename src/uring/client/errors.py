@@ -18,7 +18,6 @@ from uring.runtime.errors import Unreachable as Unreachable
 from uring.runtime.errors import WrongCertificate as WrongCertificate
 
 RETRY_SECONDS = 0.25
-"""How long to wait before retrying after a transient error."""
 
 
 class InvalidType(BadRequest, TypeError):

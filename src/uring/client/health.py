@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
 
 OUTAGE_SECONDS = 30
-"""How long a failed call counts as a problem.
+"""How long the health check reports a failed call as a problem.  The problem must expire by itself,
+because a process that is not ready receives no traffic, and so makes no call that could succeed.
 
 The problem has to expire, because an unready process gets no traffic and so makes no new calls.
 """

@@ -208,8 +208,8 @@ class KeyCalls:
             :func:`get_op` or :func:`delete_op`.
         :param otherwise: The operations to run if any condition fails.
         :param repeatable: Pass True if running the transaction twice is harmless, so that the
-            client can always retry it.  This matters only for large transactions on etcd, which
-            have no room for the marker that uring uses to detect duplicates.
+            client can always retry it.  This matters only on etcd.  There, uring detects duplicates
+            by adding an operation, which does not fit into a very large transaction.
         """
         from uring.client.results import parse_txn
 

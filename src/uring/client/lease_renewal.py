@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from uring.client.witness.launcher import WatchedLease, Witness
 
 RENEWALS = 3
-"""How many times a lease is renewed per TTL.  Two consecutive renewals can fail harmlessly."""
+"""How many times a lease is renewed per TTL.  The lease survives two failed renewals in a row."""
 
 
 @define(eq=False)
@@ -30,9 +30,10 @@ class HeldLease:
     valid for ``ttl`` seconds after the request was sent.  If no renewal succeeds within 90% of that
     time, ``on_lost`` is called with the reason.
 
-    A ``witness`` revokes the lease as soon as this process dies.  It also renews the lease while
-    the event loop is blocked, for up to ``silent_for`` seconds.  With ``on_stuck="kill"``, this
-    process is killed if it is still using the lease just before the lease can expire.
+    If given, the ``witness`` helper process revokes the lease as soon as this process dies.  It
+    also renews the lease while the event loop is blocked, for up to ``silent_for`` seconds.  With
+    ``on_stuck="kill"``, this process is killed if it is still using the lease when the lease is
+    about to expire.
     """
 
     calls: LeaseCalls
@@ -44,7 +45,7 @@ class HeldLease:
     on_stuck: Literal["kill"] | None = None
     id: int = field(default=0, init=False)
     own_key: tuple[str, Value] | None = field(default=None, init=False)
-    """A (key, value) pair that identifies this lease even if a new cluster reuses its ID."""
+    """The (key, value) pair that proves this lease is ours, even if a new cluster reuses its ID."""
     is_lost: bool = field(default=False, init=False)
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """The deadlines that the witness shares; see :data:`uring.client.witness.program.BY_WORKER`."""
@@ -102,7 +103,8 @@ class HeldLease:
     def discard(self) -> None:
         """Revoke the lease in the background, as soon as the cluster is reachable.
 
-        Any work that relies on the lease must have finished, or be inside an :meth:`in_use` block.
+        Call this only when all work that relies on the lease has finished, or is protected by an
+        :meth:`in_use` block.
         """
         self.stop()
         self._is_discarded = True

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 REFRESH_SECONDS = 3.0
 """How long a forked child waits for fresh values before falling back to its parent's."""
 START_SECONDS = 1.0
-"""How long ``start`` waits for the values of lazy settings in asyncio and Twisted."""
+"""How long ``start()`` waits for values in asyncio and Twisted if ``lazy`` is True."""
 _MISSING: Any = object()
 
 
@@ -126,8 +126,8 @@ class Settings(Mapping[str, Decoded]):
     async def changes(self) -> AsyncIterator[set[str]]:
         """Yield the names of the changed settings after each update, until :meth:`close`.
 
-        Each result is a set.  The first one covers all changes since you last read the values.  If
-        you iterate slowly, several updates are merged into one set.
+        Each result is a set.  The first set includes everything that has changed since you last
+        read a setting.  If you iterate slowly, several updates are merged into one set.
         """
         reader, seen = object(), self._seen
         values = self._values if self._is_loading() else self.snapshot()

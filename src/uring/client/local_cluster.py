@@ -55,9 +55,9 @@ def _create_directory() -> None:
 
 
 def lock_ports() -> int:
-    """Stop other ``uring up`` processes from choosing ports, and return the lock's descriptor.
+    """Take the lock that lets only one ``uring up`` process choose ports at a time.
 
-    Close the descriptor to release the lock.
+    Returns a file descriptor.  Close it to release the lock.
     """
     _create_directory()
     descriptor = os.open(DIRECTORY, os.O_RDONLY)
@@ -134,7 +134,7 @@ def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
 
 
 def default_node() -> tuple[str, ...]:
-    """Return the default endpoint in a tuple if a server is listening there, or an empty tuple."""
+    """Return ``(DEFAULT_ENDPOINT,)`` if a server is listening there, and otherwise ``()``."""
     host, _, port = DEFAULT_ENDPOINT.rpartition(":")
     try:
         socket.create_connection((host, int(port)), timeout=1.0).close()

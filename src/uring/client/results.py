@@ -72,7 +72,6 @@ class TxnResult:
 
 
 def parse_item(found: Any) -> Item:
-    """Build an Item from decoded JSON, or raise ProtocolError if the data is malformed."""
     with parsing(found, "a key"):
         return Item(
             key_from_json(found["key"]),
@@ -84,7 +83,6 @@ def parse_item(found: Any) -> Item:
 
 
 def parse_txn(found: Any) -> TxnResult:
-    """Build a TxnResult from decoded JSON, or raise ProtocolError if the data is malformed."""
     with parsing(found, "the result of a transaction"):
         results = tuple(None if each is None else parse_item(each) for each in found["results"])
         return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
@@ -119,9 +117,5 @@ class RingNode:
 
 
 def parse_ring(answer: Any) -> list[RingNode]:
-    """Build a list of RingNodes from decoded JSON, in the order in which they were added.
-
-    Raises ProtocolError if the data is malformed.
-    """
     with parsing(answer, "a ring"):
         return [RingNode(str(node["id"]), tuple(map(int, node["vnodes"]))) for node in answer]

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 # Partition and ring workers cannot use a session: after losing their lease, they must stop working
 # before they register again.
 class Session:
-    """Keeps a leased key in ``folder`` from :meth:`open` until :meth:`close`.
+    """Keeps a key under the prefix ``folder`` alive with a lease, until :meth:`close` is called.
 
     If the event loop is blocked, the witness keeps renewing the lease for at least ``silent_for``
     seconds.

@@ -14,7 +14,6 @@ class TlsTrust:
     file: str | None = None
     """The path of the CA file, or None to use the operating system's trust store."""
     certificate: tuple[str, str] | None = None
-    """The paths of the client's certificate chain and private key."""
 
     def __attrs_post_init__(self) -> None:
         if self.file is not None or self.certificate is not None:

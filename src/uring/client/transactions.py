@@ -21,8 +21,8 @@ def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, 
     For example, ``compare("a", "created", 0)`` holds if the key "a" does not exist.
 
     :param target: Which property of ``key`` to test: its "value", its "lease", the "revision" of
-        its last change, or the revision at which it was "created".  For a missing key, the last
-        three are 0.
+        its last change, or the revision at which it was "created".  If the key does not exist, its
+        lease and both revisions are 0.
     :param to: The value to compare the property with.
     :param op: The operator: "=", "!=", "<" or ">".
     """

@@ -20,7 +20,6 @@ else:
 
 
 def check_value(value: Any) -> Any:
-    """Return ``value``, or raise InvalidType if it is neither a string nor bytes."""
     if not isinstance(value, str | bytes | bytearray | memoryview):
         raise InvalidType(
             f"a value must be str or bytes, not {type(value).__name__}; convert it, for example "
@@ -37,12 +36,10 @@ def to_json(value: Value) -> Any:
 
 
 def from_json(found: Any) -> Value:
-    """Convert a value from its JSON form; the inverse of :func:`to_json`."""
     return b64decode(found["base64"]) if isinstance(found, dict) else str(found)
 
 
 def value_bytes(value: Value) -> bytes:
-    """Return the bytes that are stored for ``value``."""
     return value.encode() if isinstance(value, str) else bytes(value)
 
 
@@ -64,6 +61,5 @@ def key_to_json(key: str) -> Any:
 
 
 def key_from_json(found: Any) -> str:
-    """Convert a key from its JSON form; the inverse of :func:`key_to_json`."""
     key = from_json(found)
     return key if isinstance(key, str) else key.decode(errors="surrogateescape")

@@ -53,7 +53,7 @@ class WebSocketSession:
     _abort: Callable[[], None] | None = None
     _close_waiters: list[Future[None]] = field(factory=list, init=False)
     observer: Callable[[dict[str, Any]], None] | None = field(default=None, init=False)
-    """An optional callback that receives every message in place of the session."""
+    """If set, this callback receives all incoming messages, and the session ignores them."""
     _rids: Iterator[int] = field(factory=lambda: itertools.count(1), init=False)
     _waiting: dict[int, Callable[[Reply | UringError], None]] = field(factory=dict, init=False)
     _listeners: dict[str, list[EventListener]] = field(factory=dict, init=False)

@@ -50,7 +50,7 @@ class Assignment(FencedKey):
         """Whether this worker still owns the item.
 
         The value becomes False before any other worker can own the item.  If the item is removed or
-        changed, the value becomes False after a short delay, but :meth:`txn` fails immediately.
+        changed, the value can stay True for a moment, but :meth:`txn` is rejected immediately.
         """
         return self._loss is None and self._part.is_held
 
@@ -64,7 +64,10 @@ class Assignment(FencedKey):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """Not available on an item, which needs two conditions.  Use :attr:`fences` instead."""
+        """Always raises AttributeError; use :attr:`fences` instead.
+
+        Checking that a worker still owns an item takes two transaction conditions, not one.
+        """
         raise AttributeError("an item needs two comparisons; use `fences` instead of `fence`")
 
     def _fences(self) -> list[dict[str, Any]]:

@@ -97,7 +97,7 @@ class Assignments:
     # -- from any process ------------------------------------------------------------------------
 
     async def add(self, name: str, data: Any = None) -> bool:
-        """Add the item ``name``, or replace its ``data`` and restart its work if it exists.
+        """Add the item ``name``.  If it already exists, replace its ``data`` and restart its work.
 
         Returns True if anything changed.  If the item already has the same data, its work keeps
         running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
@@ -164,14 +164,17 @@ class Assignments:
         """Join as a worker, and call ``work(item)`` for each item that this worker is assigned.
 
         Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
-        restarted with backoff.  When an item is removed, changed or moved, its work is told to
-        stop: a coroutine is cancelled, and blocking code must check ``item.is_held``.
+        restarted with backoff.
 
-        :param stop_within: If given, this process is killed when work takes longer than this many
+        The ``work`` function must stop when its item is removed, changed or moved.  An async
+        function is cancelled.  A blocking function must check ``item.is_held``, and return once it
+        is False.
+
+        :param stop_within: If given, kill this process when ``work`` takes longer than this many
             seconds to stop.
-        :param max_items: The most items that this worker runs at a time.  Additional items are
-            marked with an error, and wait until there is room.  Defaults to 2000 in the blocking
-            client, and 50,000 in asyncio and Twisted.
+        :param max_items: The maximum number of items that this worker runs at a time.  Additional
+            items are marked with an error, and wait until there is room.  Defaults to 2000 in the
+            blocking client, and 50,000 in asyncio and Twisted.
         """
         runtime = self._context.runtime
         runtime.check_work(work)

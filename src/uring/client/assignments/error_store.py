@@ -28,7 +28,10 @@ class ErrorStore:
         self._writing: Cancellable | None = None
 
     def report(self, name: str, item: Item, error: str | None) -> None:
-        """Store the error for ``item``, or clear it if None, unless the item changes first."""
+        """Store ``error`` for ``item``, or clear the stored error if ``error`` is None.
+
+        Nothing is written if the item has changed in the meantime.
+        """
         self._pending[self._keys.error(name)] = item, error
         self._changed.notify()
 

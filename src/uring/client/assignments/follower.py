@@ -31,7 +31,7 @@ class Follower:
         self._changed = Condition(self._runtime)
 
     async def serve(self) -> None:
-        """Run the partition's items until cancelled, then wait for all of their work to finish."""
+        """Run each item's work function until cancelled, and then wait for all of them to stop."""
         try:
             await self._follow()
         except (Exception, self._runtime.Cancelled):  # after GeneratorExit, nothing can be awaited

@@ -1,4 +1,4 @@
-"""Runs the user's work for one item, and restarts it until the item is lost."""
+"""Runs the user's work function for one item, and restarts it for as long as the item is owned."""
 
 from __future__ import annotations
 
@@ -21,9 +21,9 @@ from uring.runtime.base import Runtime
 THREADS_MAX, TASKS_MAX = 2000, 50_000
 """The default ``max_items`` for blocking work and for coroutines, respectively."""
 RECOVERED_SECONDS = PAUSE_SECONDS_MAX
-"""Work that has run for this long has recovered from its errors."""
+"""An item's error is cleared once its work function has run this long without failing."""
 STUCK_SECONDS = 3.0
-"""Work that is still running this long after losing its item is reported as stuck."""
+"""A work function that is still running this long after losing its item is reported as stuck."""
 RETURNED = "the function returned while it still held the item"
 STUCK = "the function is still running after losing the item"
 

@@ -23,7 +23,7 @@ from uring.runtime.base import Cancellable, Condition
 UNGATHERED_MAX = 2
 """Once this many commands are in flight, further commands are batched."""
 GATHER_SECONDS = 0.005
-"""The longest that batched commands wait for the replies to earlier commands."""
+"""The maximum time that a batch of commands waits for earlier commands to complete."""
 
 
 class _DirectSession(Session):
@@ -80,7 +80,8 @@ class Conversation:
     async def open(self, is_shared: bool) -> None:
         """Open a session with the engine.  Raises UringError if etcd cannot be used.
 
-        A shared session exchanges Python objects.  Any other session uses the WebSocket's JSON.
+        If ``is_shared`` is True, messages are Python objects.  Otherwise, they are JSON, as on a
+        WebSocket.
         """
         running = self._engines.enter(self)
         try:

@@ -112,7 +112,7 @@ class EngineHost:
             watched.release()
 
     async def close(self) -> None:
-        """Stop the engine once all calls have finished.  A later call starts a temporary engine."""
+        """Stop the engine once all calls have finished.  Later calls start a temporary engine."""
         self._is_closed = True
         self._stop_if_unused()
         if self._stopping is not None:

@@ -41,7 +41,7 @@ def prepare(runtime: Runtime, given: Configuration) -> Callable[[], EtcdTranspor
 
 
 class EtcdTransport(failover.Transport):
-    """A transport with the usual retries, which leaves the choice of etcd member to the engine."""
+    """A transport that retries calls as usual, but lets the engine choose the etcd member."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         super().__init__(host, address.endpoints[:1], given.limits, given.token)

@@ -1,4 +1,4 @@
-"""The delay between a job's failure and its retry."""
+"""Computes the delay between a job's failure and its retry."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from uring.recipes.retry_and_crash_rules import retry_pause
 Backoff: TypeAlias = (
     tuple[float | timedelta, float | timedelta] | Callable[[int], float | timedelta] | None
 )
-"""A (first, longest) pair of retry delays, or a function from the failure count to a delay."""
+"""A (first, longest) pair of retry delays, or a function that maps a failure count to a delay."""
 DELAY_SECONDS_MAX = 366 * 24 * 3600
 JITTER = 0.15
 

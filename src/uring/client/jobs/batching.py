@@ -23,20 +23,20 @@ OPERATIONS_MAX = 128
 CHARACTERS_MAX = 1 << 18
 """The maximum total length of a batch's values, which keeps it within etcd's request limit."""
 LINGER_SECONDS = 0.005
-"""How long to wait after a transaction for follow-up writes to join the next batch."""
+"""How long to wait after a transaction, so that further writes can join the next batch."""
 _CLOSED = "the client was closed"
 
 
 class Outcome(NamedTuple):
-    """The result of one batched write."""
-
     revision: int
     """The revision of the write, or 0 if a comparison failed."""
     found: dict[str, Item]
-    """The keys that the write read, or on failure the keys that it compared, if they exist."""
+    """The keys that the write has read, by name.  If a comparison failed, these are the compared
+    keys instead.  Keys that do not exist are left out.
+    """
 
     def holds(self, comparisons: Sequence[dict[str, Any]]) -> bool:
-        """Return whether ``comparisons`` hold for the keys that were read after a failure."""
+        """Return whether ``comparisons`` hold for the keys that a failed write has read back."""
         return all(holds(each, self.found.get(each["key"])) for each in comparisons)
 
 
@@ -59,7 +59,7 @@ class _RepeatableCalls(KeyCalls):
 
 
 class Writer:
-    """Sends one transaction at a time, and batches writes that arrive meanwhile into the next."""
+    """Sends one transaction at a time, and collects new writes for the next transaction."""
 
     def __init__(self, calls: KeyCalls, runtime: Runtime) -> None:
         self._calls, self._runtime = calls, runtime

@@ -24,13 +24,12 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 Operations: TypeAlias = Sequence[dict[str, Any]]
-"""A list of comparisons or operations for a transaction."""
 Records: TypeAlias = Mapping[str, Item | None]
-"""Stored items by key, with None for a key that does not exist."""
+"""Maps each key to its stored Item, or to None if the key does not exist."""
 
 
 class JobSession(Session):
-    """A Session for running jobs, with a clock for due times and a writer that batches writes."""
+    """A Session for running jobs.  It adds a clock for due times, and batches its writes."""
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
@@ -71,7 +70,7 @@ class Claim:
     ) -> Outcome | None:
         """Create the claim's key with a unique ``value``, and apply ``changes`` atomically.
 
-        Returns an Outcome whose revision is the fencing token, or 0 if another process won the
+        Returns an Outcome.  Its revision is the fencing token, or 0 if another process won the
         claim.  Returns None if the lease was lost.  To take over an existing claim, pass its
         revision as ``replaces``.
         """
@@ -117,9 +116,9 @@ class Claim:
     ) -> Outcome | None:
         """Retry a transaction until its outcome is known, or return None after giving up.
 
-        If ``lease`` is given, retries stop when that lease is lost.  A process that is shutting
-        down retries for one TTL.  It then drops its lease, because the run would otherwise stay
-        claimed forever.
+        If ``lease`` is given, retries stop when that lease is lost.  During shutdown, retries stop
+        after one TTL.  The process then gives up its lease, so that the run does not stay claimed
+        forever.
         """
         session, runtime = self.session, self.session.runtime
         give_up_at, first = runtime.seconds() + session.ttl, session.lease

@@ -15,7 +15,9 @@ if TYPE_CHECKING:
 
 AHEAD_SECONDS_MAX = 60
 CHECK_SECONDS, RECHECK_SECONDS, RETRY_SECONDS = 3600, 10, 1
-"""The intervals between clock comparisons: normally, while clocks disagree, and after errors."""
+"""How often to compare the local clock with the cluster's: in normal operation, while the clocks
+disagree, and after an error, respectively.
+"""
 
 
 class JobClock:
@@ -35,24 +37,22 @@ class JobClock:
         self._changed = Condition(self._runtime)
 
     def is_wrong(self) -> bool:
-        """Return whether the wall clock is too far ahead."""
         is_wrong = self._excess() > 0
         if is_wrong != bool(self.ahead):
             self._request_comparison()
         return is_wrong
 
     def now_ms(self) -> int:
-        """Return the current time in milliseconds since the Unix epoch."""
         now = job_time(self._runtime)  # first, in case the clock jumps during this call
         if self._origin is not None and self.is_wrong():
             now = self._origin + self._runtime.seconds()
         return int(now * 1000)
 
     async def compare(self, timeout: float) -> None:
-        """Request a new clock comparison, and wait until at least one has completed.
+        """Start comparing the local clock with the cluster's, and wait until a result is known.
 
-        The wait is limited to ``timeout`` seconds, because a proxy may block everything but the
-        WebSocket.
+        The wait is limited to ``timeout`` seconds, because the request may never get through a
+        proxy that allows only the WebSocket.
         """
         self._request_comparison()
         await self._changed.until(lambda: self._was_compared, timeout)

@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 Mark: TypeAlias = Callable[[bool], Awaitable[object]]
-"""A callback that records in the cluster whether an attempt is its client's only running job."""
+"""A callback that stores in the cluster whether a job is the only one running in its client."""
 DRAIN_SECONDS = 10.0
-"""The longest that an isolated job waits for already running jobs to finish."""
+"""The maximum time that a job which must run alone waits for other running jobs to finish."""
 
 
 class CrashIsolation:
@@ -36,7 +36,7 @@ class CrashIsolation:
     # -- before a claim; after False, ``wake`` is called when it is worth asking again ------------
 
     def is_open(self, wake: Callable[[], None]) -> bool:
-        """Return whether any job may be claimed now."""
+        """Return whether jobs may be claimed now.  If not, ``wake`` is called when that changes."""
         if self._isolated is not None:
             self._waiting[wake] = None
         return self._isolated is None
@@ -68,7 +68,7 @@ class CrashIsolation:
     # -- during an attempt -----------------------------------------------------------------------
 
     async def enter(self, run: object, mark: Mark | None, isolation_seconds: float) -> None:
-        """Wait until a job may start.  Pass ``mark`` if another crash would abandon the run."""
+        """Wait until a job may start.  Pass ``mark`` if one more crash would make the run fail."""
         if isolation_seconds:
             self._end_isolation()
             self._isolated = run, self._runtime.call_later(isolation_seconds, self._end_isolation)
@@ -78,7 +78,7 @@ class CrashIsolation:
             await self._update_marks()
 
     def keep(self, run: object) -> None:
-        """Treat a stuck job as still running, even though its attempt has been recorded as over."""
+        """Keep counting a stuck job as running, although its attempt has been recorded as ended."""
         self._runs[run] = None
 
     def leave(self, run: object) -> None:

@@ -1,4 +1,4 @@
-"""Expands the shorthands of cron expressions, and warns of common mistakes in them."""
+"""Expands shorthands in cron expressions, and warns about common mistakes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _RANGE_TO_SUNDAY = re.compile(r"(?i)\b(MON|TUE|WED|THU|FRI|SAT|[1-7])-(?:SUN|0)\
 
 
 def normalize(cron: str) -> str:
-    """Return an expression with the same meaning that workers of all releases can evaluate."""
+    """Rewrite ``cron`` as an equivalent expression that older uring releases also understand."""
     *others, weekdays = cron.split() or [""]
     expression = " ".join([*others, _RANGE_TO_SUNDAY.sub(r"\1-7", weekdays)])
     return _NICKNAMES.get(expression.lower(), expression)

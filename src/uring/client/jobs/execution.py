@@ -30,14 +30,14 @@ GRACE_SECONDS = 0.5
 RECORD_SECONDS = 1.0
 """The time allowed for recording a stuck job's failure before its process is killed."""
 STUCK_MAX = 8
-"""How many stuck calls of a job a process abandons before it waits for them to finish."""
+"""How many stuck calls of a job may be left running before they hold up new runs."""
 
 
 class Progress(NamedTuple):
     """How many attempts a run has had so far, and how many of them failed or crashed."""
 
     attempts: int
-    """The attempts that count towards ``max_attempts``, including the current one."""
+    """The number of attempts that count towards ``max_attempts``, including the current one."""
     failures: int
     crashes: int
 
@@ -48,9 +48,9 @@ class Result(NamedTuple):
     seconds: float
     error: str | None
     exits: bool = False
-    """Whether this outcome makes the process exit or get killed, which counts as a crash."""
+    """Whether the process exits or is killed after this outcome.  That counts as a crash."""
     retry_in: int | None = None
-    """The delay in milliseconds until the next attempt, or None if there will be none."""
+    """The delay in milliseconds until the next attempt, or None if the job will not be retried."""
     traceback: str | None = None
 
     @property
@@ -94,7 +94,7 @@ class Job:
             run._lose("its process is stopping")
 
     async def attempt(self, run: Run, progress: Progress, mark: Mark, record: Record) -> None:
-        """Call the job, and pass its result to ``record``, or None if the run was lost."""
+        """Call the job, then call ``record`` with the Result, or with None if the run was lost."""
         assert run._lease is not None
         rules = self.options.rules
         run.is_last_attempt = not rules.allows_retry(progress.failures + 1, progress.attempts)

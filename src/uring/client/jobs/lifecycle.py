@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LOOK_SECONDS = 30.0
-"""The longest that a worker sleeps without checking the clock, which may have been adjusted."""
+"""The maximum time that a worker sleeps before it checks whether the clock was adjusted."""
 HURRY_SECONDS = 2.0
-"""How long a cancelled worker waits for its runs to be handed over before it stops waiting."""
+"""How long a cancelled worker waits for its runs to be handed over to other processes."""
 
 
 class Service:
@@ -40,7 +40,8 @@ class Service:
     def is_stopping(self) -> bool:
         """Whether this worker has been asked to stop, by :meth:`stop` or SIGTERM.
 
-        Shutdown waits for running jobs, so a long job can check this property and finish early.
+        Shutdown waits for running jobs, so a long-running job can check this property and finish
+        early.
         """
         return self._is_stopping
 

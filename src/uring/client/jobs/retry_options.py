@@ -31,7 +31,7 @@ class GiveUp(Exception):
 
 @frozen
 class Options:
-    """The options for a job that fails, hangs or kills its process."""
+    """The options that say what happens when a job fails, hangs or crashes its process."""
 
     rules: Rules
     time_limit: float | None
@@ -47,7 +47,6 @@ class Options:
         on_stuck: Literal["kill"] | None,
         backoff: Backoff = None,
     ) -> Options:
-        """Build Options from the user's arguments, or raise ValueError or TypeError."""
         if max_attempts is not None:
             check_number("max_attempts", max_attempts, 1)
         if time_limit is not None:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
-"""The template that identifies a run in log messages, filled in from its ``_log_fields``."""
+"""The format string that names a run in log messages.  The run's ``_log_fields`` fill it in."""
 
 
 @define(eq=False)
@@ -51,7 +51,7 @@ class Run(FencedKey):
     data: Any = None
     """The ``data`` with which the timer was set, or None for a schedule."""
     is_last_attempt: bool = True
-    """Whether a failure will be final, because no retry is left."""
+    """Whether this is the last attempt.  If True, the run will not be retried if it fails."""
     _threads: InThread | None = None
     _deadline: float = field(default=math.inf, init=False)
     _is_overdue: bool = field(default=False, init=False)

@@ -36,7 +36,6 @@ def check_time(name: str, time: datetime) -> int:
 
 
 def check_zone(zone: str | ZoneInfo) -> str:
-    """Return the canonical name of ``zone``, or raise ValueError if the zone is unknown."""
     name = check_text("zone", zone.key if isinstance(zone, ZoneInfo) else zone)
     if not is_known_zone(name):
         name = _zones_by_lowercase_name().get(name.lower(), name)
@@ -52,7 +51,6 @@ def _zones_by_lowercase_name() -> dict[str, str]:
 def make_timetable(
     cron: str | None, every: float | timedelta | None, zone: str | ZoneInfo, now: int
 ) -> Timetable:
-    """Build a Timetable from the user's arguments, or raise ValueError or TypeError."""
     if (cron is None) == (every is None):
         raise InvalidValue('a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS')
     name = check_zone(zone)

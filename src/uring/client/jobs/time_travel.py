@@ -27,6 +27,8 @@ workers: WeakKeyDictionary[Worker, InLoop] = WeakKeyDictionary()
 """Maps each running worker to a thread-safe function that schedules a call in its event loop."""
 inline_workers: list[Callable[[], AbstractContextManager[Callable[[float], object]]]] = []
 """Workers whose jobs run in the test's own thread, and only while the test advances the clock.
+Each entry is a factory for a context manager, which yields a function.  Calling that function runs
+one job, waiting up to the given number of seconds for a job to become due.
 
 Each entry returns a context manager that yields a function.  That function runs one job, or waits
 up to the given number of seconds for one.

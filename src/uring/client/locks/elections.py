@@ -84,7 +84,8 @@ class Election:
     ttl: float = field(converter=check_ttl)
     """The lease's TTL: if the leader dies, a new one is elected within this many seconds."""
     witness: bool | None = None
-    """Whether a helper process gives up the leadership as soon as this process dies.
+    """Whether a helper process gives up the leadership as soon as this process dies.  If None,
+    :meth:`run` uses the helper, but :meth:`campaign` does not.
 
     None means that :meth:`run` uses the helper and :meth:`campaign` does not.
     """
@@ -111,9 +112,9 @@ class Election:
         The leader publishes ``value``, which defaults to the host name and process ID.  While no
         node is reachable, the client keeps trying to reconnect.
 
-        - If leadership is lost, ``lead`` is told to stop, and the process campaigns again.  A
-          coroutine is cancelled; blocking code must check ``leadership.is_held``.
-        - On SIGTERM or :meth:`stop`, ``lead`` is told to stop in the same way.  The process then
+        - If leadership is lost, ``lead`` must stop, and the process campaigns again.  An async
+          function is cancelled.  A blocking function must check ``leadership.is_held``.
+        - On SIGTERM or :meth:`stop`, ``lead`` is stopped in the same way.  The process then
           resigns, and this method returns.
         - If ``lead`` finishes by itself, the process resigns.  This method then returns None, or
           re-raises the exception from ``lead``.
@@ -194,7 +195,7 @@ class Election:
         return _leader(queue)
 
     async def observe(self) -> AsyncIterator[Leader | None]:
-        """Yield the current :class:`Leader`, then yield again whenever it or its value changes.
+        """Yield the current :class:`Leader`, and yield again whenever the leader or value changes.
 
         Yields None when there is no leader.
         """

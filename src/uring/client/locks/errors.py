@@ -17,13 +17,13 @@ class LockTimeout(Conflict):
 
 
 class LockUnavailable(Unavailable, LockTimeout):
-    """The cluster did not respond before the wait timed out, so the lock may be free."""
+    """The wait for a lock timed out because no node responded.  The lock may in fact be free."""
 
 
 class Unanswered(Unavailable, OutcomeUnknown):
-    """No node responded to a lock request.  The client cleans up any key that the request created.
+    """No node responded to a lock request.  The client deletes any key that the request created.
 
-    This is also a subclass of OutcomeUnknown, which programs written for earlier releases catch.
+    For backward compatibility, this error is also a subclass of OutcomeUnknown.
     """
 
     definite = True

@@ -27,11 +27,13 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 RELEASE_SECONDS = 5.0
-"""How long ``release`` waits.  After that, the lease is revoked in the background."""
+"""How long ``release`` waits for the cluster.  The release then continues in the background."""
 ANSWER_SECONDS = 2.0
-"""After a wait times out, the cluster has this long to respond before it counts as unavailable."""
+"""How long to wait for a node's response after the wait for a lock has timed out.  If there is no
+response, the cluster counts as unavailable.
+"""
 NAMING_SECONDS = 0.5
-"""The longest that a LockTimeout is delayed just to look up the holders for its message."""
+"""The maximum time spent looking up a lock's holders for the message of a LockTimeout."""
 
 
 def _check_wait(wait: float | None) -> float | None:
@@ -136,8 +138,8 @@ class Lock(FencedKey):
 
         - LockTimeout, if the lock is still taken after ``wait`` seconds.
         - LockUnavailable, a subclass of LockTimeout, if no node responded in that time.
-        - Unavailable, if the cluster is down for longer than both the client's timeout and a third
-          of ``ttl``.
+        - Unavailable, if the cluster stays down for too long.  The limit is the client's timeout or
+          ``ttl / 3``, whichever is longer.
         - SelfDeadlock, if an enclosing block already holds the lock.
         """
         self._check_caller(is_block=False, is_blocking=False)

@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 
 
 def check_name(name: str) -> str:
-    """Return ``name``, or raise ValueError if it is not a valid name for a lock or election."""
     if not is_valid_name(check_text("the name", name)):
         raise InvalidValue(f"{name!r}: {NAME_RULE}")
     return check_length("the name", name, SUFFIX_LENGTH)
@@ -91,7 +90,6 @@ class Place:
         return lock_key(self.name, self.lease.id)
 
     async def enter(self, value: Value) -> None:
-        """Join the queue by creating a lease and a key.  Raises UringError if a request fails."""
         await self._calls.former.revoke(self._calls)  # one of them may be in this queue
         lease, sent_at = self.lease, self._context.runtime.seconds()
         lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
@@ -111,7 +109,7 @@ class Place:
         await self._list()
 
     async def advance(self) -> None:
-        """Wait for news from the queue that may change :attr:`is_first` or :attr:`is_gone`.
+        """Wait for a change in the queue that may affect :attr:`is_first` or :attr:`is_gone`.
 
         Raises UringError if a request fails.
         """
@@ -132,11 +130,13 @@ class Place:
                 self._learn(answer)
 
     def close(self) -> None:
-        """Stop watching the queue."""
         self._feed.close()
 
     async def leave(self, was_held: bool) -> bool:
-        """Delete the key and revoke its lease.  Return False if a holder's key was already gone."""
+        """Leave the queue by deleting this process's key and revoking its lease.
+
+        Returns False if this process held the lock, but its key had already been deleted.
+        """
         self.close()
         lease = self.lease
         if self._request is not None and not self._request.was_sent:

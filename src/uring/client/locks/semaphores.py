@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class SharedPlace(Place):
-    """A place in the queue of a semaphore or read lock.  ``is_first`` is True for every holder."""
+    """A place in the queue of a semaphore or read lock, where all holders count as ``is_first``."""
 
     def __init__(
         self,

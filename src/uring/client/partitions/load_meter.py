@@ -14,18 +14,18 @@ SAMPLES, ERRATIC_SAMPLES = 20, 75
 """How many samples are averaged, for a steady load and for a bursty load respectively."""
 RECENT_SAMPLES = 4
 STEP = 1.35
-"""Recent samples must differ from older ones by this factor to count as a change, not as noise."""
+"""The load counts as changed only if recent samples differ from older ones by this factor."""
 INHERITED_SAMPLES = 4
-"""The weight, in samples, given to the load that the previous owner measured."""
+"""The load measured by the previous owner counts as this many samples in the average."""
 
 
 @define(eq=False)
 class LoadMeter:
-    """Measures one partition's load per second, averaged since the load last changed clearly.
+    """Measures a partition's load per second, averaged since its last significant change.
 
     Averaging over a long period keeps partitions from moving needlessly, but reacts slowly to real
-    changes.  The older samples are therefore dropped when all recent samples are clearly higher or
-    lower.
+    changes.  The older samples are therefore dropped when all recent samples are well above or well
+    below them.
     """
 
     _sampled_at: float

@@ -16,13 +16,16 @@ from uring.errors import UringError
 from uring.runtime.base import Cancellable, Runtime
 
 DELAY_SECONDS = 1.0
-"""How long to wait before storing a report, so that changes are batched and new work goes first."""
+"""How long to wait before storing a report.  The delay batches changes, and lets the work on new
+partitions start first.
+"""
 FAILING_MAX = 100
-"""The maximum number of failing partitions listed in a report."""
 REPORT_SAMPLES = 3
 """The minimum number of samples between load reports, which amounts to 12 seconds."""
 NOTICEABLE, NOTICEABLE_SUM = 0.06, 0.02
-"""The relative change in individual loads, and in the total load, that triggers a new report."""
+"""A new report is sent when the loads have changed by more than these fractions of the total.  The
+first limit applies to the sum of the absolute changes, and the second to the net change.
+"""
 _GOLDEN = 0x9E3779B97F4A7C15
 """2**64 divided by the golden ratio; its multiples are spread evenly, however many there are."""
 
@@ -36,7 +39,7 @@ class Report:
     _key: str
     _lease: int
     meters: dict[int, LoadMeter] = field(factory=dict, init=False)
-    """The load of each partition."""
+    """Maps each partition number to the meter that measures its load."""
     _seen: int = field(default=0, init=False)
     """The token of the newest partition that the worker has received."""
     _failing: set[int] = field(factory=set, init=False)
@@ -46,7 +49,6 @@ class Report:
     _is_closed: bool = field(default=False, init=False)
 
     def put_op(self) -> dict[str, Any]:
-        """Return the operation that stores the report."""
         value = {"seen": self._seen, "failing": sorted(self._failing)[:FAILING_MAX]}
         text = msgspec.json.encode({**value, "loads": self._loads} if self._loads else value)
         return put_op(self._key, text.decode(), self._lease)
@@ -62,7 +64,7 @@ class Report:
             self._store_soon()
 
     def report_loads(self) -> None:
-        """Start reporting loads periodically.  Other changes are then sent with those reports."""
+        """Start sending periodic load reports, which from then on also list failing partitions."""
         self._storing = self._runtime.spawn(self._store_regularly())
 
     def close(self) -> None:

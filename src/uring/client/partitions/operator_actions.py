@@ -10,7 +10,6 @@ from uring.errors import Forbidden, NotFound
 
 
 async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]) -> dict[str, Any]:
-    """Apply ``action`` to the partition set ``name``, and return the set's new status."""
     try:
         return await client._do("Steer", {"name": name, "action": action, **body})
     except NotFound:
@@ -20,7 +19,7 @@ async def act(client: ClusterCalls, name: str, action: str, body: dict[str, Any]
 
 
 async def look(client: ClusterCalls, name: str) -> dict[str, Any]:
-    """Return the status of the partition set ``name``, or raise NotFound.  Supports older nodes."""
+    """Return the status of the set ``name``, or raise NotFound.  Works with older nodes too."""
     with suppress(NotFound):
         return await client._do("GetPartitions", {"name": name})
     with suppress(Forbidden):  # a token for this name need not allow the list

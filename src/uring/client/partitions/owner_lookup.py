@@ -45,7 +45,6 @@ class OwnerMap:
     _part: str = ""
     """With "count", only the number of partitions is followed, and no owner."""
     last_count: int = field(default=0, init=False)
-    """The last known number of partitions, or 0 if it is unknown."""
     _loop: Hashable = field(default=None, init=False)
     _keys: dict[str, Item] | None = field(default=None, init=False)
     """All keys of these partitions; None before they are known."""
@@ -68,7 +67,6 @@ class OwnerMap:
         return bool(self.last_count) and self._keys is not None and not has_ended
 
     def start(self) -> Task[None]:
-        """Start the watch, unless it is already running."""
         if self._following is None or self._following.is_done:
             self._following = self._context.runtime.start(self._follow(), self._ended)
         return self._following
@@ -78,7 +76,6 @@ class OwnerMap:
             self._following.cancel()
 
     async def owner(self, key: str) -> Owner | None:
-        """Return the owner of the partition that ``key`` belongs to, or None if it has no owner."""
         count = await self.count()
         number = partition_number(key, count)
         found = self._owners.get((count, number))
@@ -88,7 +85,6 @@ class OwnerMap:
         return None if found is None else self._owner(number, found)
 
     async def count(self) -> int:
-        """Return the number of partitions.  Raises NotFound if no worker has created them."""
         while self._keys is None:
             await self._until_read(self.start())
         count = self._keys.get(Keys(self.name).count)

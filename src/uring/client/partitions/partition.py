@@ -24,8 +24,9 @@ LOAD_MAX = 1e100
 class Partition(FencedKey):
     """A partition that this worker owns, passed to the ``work`` function of :meth:`Partitions.run`.
 
-    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on the partition.  It
-    moves to another worker only after its work has finished or this worker's lease has expired.
+    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on the partition.  The
+    partition moves to another worker only after ``work`` has returned or this worker's lease has
+    expired.
     """
 
     _calls: KeyCalls
@@ -47,13 +48,15 @@ class Partition(FencedKey):
     _on_end: Callable[[Partition], None]
     """Called, perhaps repeatedly, when the partition is lost and its work has ended."""
     was_offered: bool = False
-    """Whether the previous owner gave the partition up because its work failed."""
+    """Whether the previous owner gave up the partition because ``work`` kept failing."""
     _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
     """Called with the number of the partition, and whether its work fails again and again."""
     _meter: LoadMeter | None = None
     """None unless the worker reports loads."""
     stop_within: float | None = field(default=None, init=False)
-    """The number of seconds that work has to stop before this process is killed.
+    """How many seconds ``work`` may take to stop before this process is killed.
+
+    If None, the process is never killed.
 
     None means that the process is never killed.
     """

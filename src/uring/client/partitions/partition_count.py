@@ -11,7 +11,6 @@ from uring.recipes.partitions import COUNT_MAX, Keys
 
 
 def check_count(count: int | None) -> int | None:
-    """Return ``count``, or raise ValueError if it is not a valid number of partitions."""
     return None if count is None else check_number("the number of partitions", count, 1, COUNT_MAX)
 
 
@@ -32,7 +31,6 @@ async def create(calls: KeyCalls, name: str, wanted: int | None) -> int:
 
 
 async def resize(calls: KeyCalls, name: str, count: int) -> None:
-    """Change the number of partitions to ``count``, a multiple of the current number."""
     key = Keys(name).count
     present = await calls.get(key, detail=True)
     if present is None:

@@ -28,11 +28,10 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 HURRY_SECONDS = 2.0
-"""How long a worker may spend handing over its partitions if it is cancelled while leaving."""
+"""If a worker is cancelled while it is leaving, it gets this long to hand over its partitions."""
 
 
 def check_name(name: str) -> str:
-    """Return ``name``, or raise ValueError if it is not a valid name for a partition set."""
     if not check_text("the name of a partition set", name) or "/" in name or not name.isprintable():
         raise InvalidValue(f"{name!r}: a partition set's name must be printable and contain no /")
     return check_length("the name of a partition set", name, len(Keys("").owner(2**53, COUNT_MAX)))
@@ -56,7 +55,7 @@ class Partitions:
     grace: float
     """How many seconds a named worker's partitions stay reserved after a graceful stop."""
     keep_on: bool
-    """Whether work continues while no node is reachable."""
+    """Whether this worker keeps working on its partitions while no node is reachable."""
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
     """Notified when there is a new partition, when the worker must stop, and when it has left."""
@@ -257,12 +256,12 @@ class Partitions:
         self.stop()
 
     async def drain(self, timeout: float | None = None) -> bool:
-        """Hand this worker's partitions over to others, and accept none until :meth:`undrain`.
+        """Hand this worker's partitions over to other workers.
 
-        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work on each
-        partition continues until another worker can take it.  If you call this method from inside
-        the work function, pass ``timeout=0``, because the handover waits for that function to
-        finish.
+        This worker receives no new partitions until you call :meth:`undrain`.  The call waits up to
+        ``timeout`` seconds, and returns whether the handover is complete.  Work on each partition
+        continues until another worker can take it.  If you call this method from inside the work
+        function, pass ``timeout=0``, because the handover waits for that function to finish.
 
         Raises RuntimeError if this worker is not running, and UringError if the request fails.
         """
@@ -288,13 +287,16 @@ class Partitions:
     async def run(
         self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None = None
     ) -> None:
-        """Join as a worker, and call ``work(partition)`` for each partition that it is assigned.
+        """Join as a worker, and call ``work(partition)`` for each partition assigned to it.
 
         Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
-        restarted with backoff.  Before a partition moves to another worker, its work is told to
-        stop: a coroutine is cancelled, and blocking code must check ``partition.is_held``.
+        restarted with backoff.
 
-        :param stop_within: If given, this process is killed when work takes longer than this many
+        The ``work`` function must stop before its partition can move to another worker.  An async
+        function is cancelled.  A blocking function must check ``partition.is_held``, and return
+        once it is False.
+
+        :param stop_within: If given, kill this process when ``work`` takes longer than this many
             seconds to stop.
         """
         self._runtime.check_work(work)

@@ -24,7 +24,7 @@ async def serve(
     work: Callable[[Partition], Awaitable[Any]],
     on_exit: Callable[[SystemExit], None],
 ) -> None:
-    """Run the work on one partition until it is lost."""
+    """Call ``work(part)``, and restart it for as long as this worker owns the partition."""
     pause, failures = PAUSE_SECONDS, 0
     while part.is_held:
         # Work that has failed, and now runs for longer than any pause, has recovered.

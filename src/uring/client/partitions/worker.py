@@ -34,7 +34,7 @@ RELEASES_MAX = 100
 
 @define(eq=False)
 class Membership:
-    """Watches which partitions are assigned to a worker, and releases them when work stops."""
+    """Tracks a worker's partitions, and releases each one once its work has stopped."""
 
     _context: Context
     _calls: LeaseCalls
@@ -88,7 +88,6 @@ class Membership:
         return Keys(self._partitions)
 
     async def join(self) -> None:
-        """Create the worker's lease and key.  Raises UringError if a request fails."""
         try:
             await self._lease.begin()
             lease = self._lease.id
@@ -149,13 +148,12 @@ class Membership:
         await self._lease.end()
 
     async def fail(self) -> None:
-        """Stop all work and revoke the lease without a handover, so that this counts as a crash."""
+        """Stop all work and revoke the lease without a handover, as if this worker had crashed."""
         self._keeps_parts = True
         await self.stop_work()
         await self._lease.end()
 
     async def set_drained(self, is_drained: bool) -> None:
-        """Store whether this worker is drained.  Raises UringError if the request fails."""
         if self._is_leaving or self.has_ended:
             self.is_drained = is_drained  # for the next lease
             return
@@ -170,7 +168,7 @@ class Membership:
             self._changed.notify()
 
     async def until_drained(self, timeout: float | None) -> None:
-        """Wait until this worker has handed over all its partitions, or has been undrained."""
+        """Wait until this worker has handed over all its partitions, or the drain is cancelled."""
         await self._changed.until(lambda: self.is_idle or not self.is_drained, timeout)
 
     @property
@@ -187,8 +185,8 @@ class Membership:
     async def hand_back(self) -> None:
         """Free the partitions immediately, after the lease was lost and all work has stopped.
 
-        Otherwise, they could stay reserved for another full TTL, because a new leader resets every
-        lease's TTL.  A restore reserves them for just as long (see
+        Without this call, the partitions could stay reserved for another full TTL, because a new
+        leader resets every lease's TTL.  Restoring a backup has the same effect (see
         ``uring.server.restored_owners``).
         """
         await self.leave(0.0)

@@ -25,8 +25,6 @@ State: TypeAlias = Literal["active", "drained", "leaving"]
 
 @frozen
 class WorkerOptions:
-    """A worker's validated options; see :meth:`uring.client.Client.partitions`."""
-
     name: str
     weight: int
     zone: str
@@ -54,7 +52,6 @@ class WorkerOptions:
             raise InvalidValue(f'balance must be "count" or "load", not {self.balance!r}')
 
     def text(self, state: State) -> str:
-        """Return the JSON to store in the worker's key."""
         about = {
             "name": self.name,
             "weight": self.weight if state == "active" else 0,

@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LATE_SECONDS = 0.5
-"""A caller that misses its slot by more than this, as in a failover, reserves a new slot."""
+"""A caller that is this late for its reserved slot, as after a failover, reserves a new slot."""
 BACKDATE_SECONDS_MAX = 0.1
-"""How far in the past a caller can still reserve a slot when it retries after a conflict."""
+"""When a caller retries after a conflict, its slot may be backdated by up to this many seconds."""
 REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
 
 
 class RateLimited(Exception):
-    """The rate limit would not allow the call within the ``wait`` time.
+    """The rate limit has no room for the call within the ``wait`` time.
 
     If a job lets this exception propagate, the job is rescheduled for when the limit has room.
     That does not count as a failure.
@@ -125,7 +125,7 @@ class RateLimit:
 
 
 async def join_queue(context: Context, refusal: RateLimited) -> float:
-    """Queue a rate-limited job behind the others, and return how many seconds it should wait."""
+    """Reserve a turn for a job that hit a rate limit, and return the seconds until that turn."""
 
     def enqueue(state: State, now: Now) -> tuple[State, float]:
         queued, time = state.enqueue(now.wall + refusal.retry_after, refusal._interval)

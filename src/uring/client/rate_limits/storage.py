@@ -1,4 +1,4 @@
-"""Reads and writes the state of rate limits, with one transaction in flight per limit."""
+"""Reads and writes the state of rate limits, sending one transaction at a time for each limit."""
 
 from __future__ import annotations
 
@@ -29,13 +29,15 @@ Update: TypeAlias = Callable[[State, "Now"], tuple[State, T]]
 """A function that returns the new state and a result.  It may be retried, so it must be pure."""
 
 IDLE_SECONDS = 4
-"""The minimum time that a key outlives its state, so that a busy limit rarely needs a new lease."""
+"""The minimum time that a rate limit's key is kept after its state is no longer needed.  This
+margin means that a busy limit rarely needs a new lease.
+"""
 CLOCK_ERROR_SECONDS_MAX = 1.0
 """A process whose clock is off by more than this uses the cluster's time instead."""
 RECHECK_SECONDS = 10
 CACHED_MAX = 1000
 OVERTAKING_MAX = 16
-"""How many concurrent reservations by other processes a write can tolerate without a retry."""
+"""A write still succeeds if other processes have made up to this many reservations meanwhile."""
 
 
 class Now(NamedTuple):

@@ -79,8 +79,6 @@ class Vnodes(Protocol):
 
 
 class Receiver(Int32StringReceiver):
-    """The receiving side of a handoff, which stores the vnodes that another member sends."""
-
     MAX_LENGTH = FRAME_BYTES_MAX
 
     def __init__(self, vnodes: Vnodes) -> None:
@@ -119,8 +117,6 @@ class Receiver(Int32StringReceiver):
 
 
 class Sender(Int32StringReceiver):
-    """The sending side of a handoff, which queues the receiver's acknowledgements."""
-
     MAX_LENGTH = FRAME_BYTES_MAX
 
     def __init__(self) -> None:
@@ -134,7 +130,6 @@ class Sender(Int32StringReceiver):
 
 
 def factory(protocol: Callable[[], Int32StringReceiver]) -> Factory:
-    """Return a factory that creates a ``protocol`` for each connection."""
     found: Any = Factory()
     found.protocol, found.noisy = protocol, False
     return found
@@ -143,7 +138,7 @@ def factory(protocol: Callable[[], Int32StringReceiver]) -> Factory:
 async def send_vnode(
     reactor: Any, address: str, timeout: float, vnodes: Vnodes, source: str, vnode: int, began: int
 ) -> None:
-    """Send a frozen vnode's data to the member at ``address``.
+    """Send the data of a vnode, which must not change meanwhile, to the member at ``address``.
 
     Returns once that member has stored all the data durably, and raises Unavailable on failure.
     Calling again with the same ``began`` sends only the missing chunks.

@@ -31,7 +31,7 @@ _log = Logger(namespace="uring.ring")
 
 @define(eq=False, init=False)
 class RingMember:
-    """A worker that joins the ring, serves its vnodes (shares of data), and hands them over.
+    """A worker in the ring, which serves vnodes (shares of data) and transfers them when they move.
 
     The older signature, which starts with ``reactor, endpoints`` and ends with
     ``timeout, trust, token``, is deprecated.

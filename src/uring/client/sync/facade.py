@@ -12,7 +12,7 @@ from uring.runtime.selector_loop import SelectorLoop
 from uring.runtime.threaded import process_loop, run, start
 
 JobResult: TypeAlias = float | Sized | None
-"""The return type of a blocking job.  It excludes coroutines, so that async jobs are flagged."""
+"""The return type of a blocking job.  It makes type checkers reject ``async def`` jobs."""
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})
 _ENDING = _RELEASING | {"close"}

@@ -235,8 +235,8 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
         - LockTimeout, if the lock is still taken after ``wait`` seconds.
         - LockUnavailable, a subclass of LockTimeout, if no node responded in that time.
-        - Unavailable, if the cluster is down for longer than both the client's timeout and a third
-          of ``ttl``.
+        - Unavailable, if the cluster stays down for too long.  The limit is the client's timeout or
+          ``ttl / 3``, whichever is longer.
         - SelfDeadlock, if an enclosing block already holds the lock.
         """
         return self._wait(self._core.acquire)
@@ -296,7 +296,8 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
 
     @property
     def witness(self) -> bool | None:
-        """Whether a helper process gives up the leadership as soon as this process dies.
+        """Whether a helper process gives up the leadership as soon as this process dies.  If None,
+        :meth:`run` uses the helper, but :meth:`campaign` does not.
 
         None means that :meth:`run` uses the helper and :meth:`campaign` does not.
         """
@@ -319,9 +320,9 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         The leader publishes ``value``, which defaults to the host name and process ID.  While no
         node is reachable, the client keeps trying to reconnect.
 
-        - If leadership is lost, ``lead`` is told to stop, and the process campaigns again.  A
-          coroutine is cancelled; blocking code must check ``leadership.is_held``.
-        - On SIGTERM or :meth:`stop`, ``lead`` is told to stop in the same way.  The process then
+        - If leadership is lost, ``lead`` must stop, and the process campaigns again.  An async
+          function is cancelled.  A blocking function must check ``leadership.is_held``.
+        - On SIGTERM or :meth:`stop`, ``lead`` is stopped in the same way.  The process then
           resigns, and this method returns.
         - If ``lead`` finishes by itself, the process resigns.  This method then returns None, or
           re-raises the exception from ``lead``.
@@ -337,7 +338,7 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         return self._wait(self._core.leader)
 
     def observe(self) -> Iterator[Leader | None]:
-        """Yield the current :class:`Leader`, then yield again whenever it or its value changes.
+        """Yield the current :class:`Leader`, and yield again whenever the leader or value changes.
 
         Yields None when there is no leader.
         """
@@ -347,8 +348,9 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
 class Partition(Facade, core="uring.client.partitions.partition.Partition"):
     """A partition that this worker owns, passed to the ``work`` function of :meth:`Partitions.run`.
 
-    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on the partition.  It
-    moves to another worker only after its work has finished or this worker's lease has expired.
+    Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on the partition.  The
+    partition moves to another worker only after ``work`` has returned or this worker's lease has
+    expired.
     """
 
     _core: CorePartition
@@ -433,12 +435,14 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def was_offered(self) -> bool:
-        """Whether the previous owner gave the partition up because its work failed."""
+        """Whether the previous owner gave up the partition because ``work`` kept failing."""
         return self._get(lambda: self._core.was_offered)
 
     @property
     def stop_within(self) -> float | None:
-        """The number of seconds that work has to stop before this process is killed.
+        """How many seconds ``work`` may take to stop before this process is killed.
+
+        If None, the process is never killed.
 
         None means that the process is never killed.
         """
@@ -490,7 +494,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
 
     @property
     def keep_on(self) -> bool:
-        """Whether work continues while no node is reachable."""
+        """Whether this worker keeps working on its partitions while no node is reachable."""
         return self._get(lambda: self._core.keep_on)
 
     @property
@@ -563,12 +567,12 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         self._call(self._core.stop)
 
     def drain(self, timeout: float | None = None) -> bool:
-        """Hand this worker's partitions over to others, and accept none until :meth:`undrain`.
+        """Hand this worker's partitions over to other workers.
 
-        Waits up to ``timeout`` seconds, and returns whether the handover is complete.  Work on each
-        partition continues until another worker can take it.  If you call this method from inside
-        the work function, pass ``timeout=0``, because the handover waits for that function to
-        finish.
+        This worker receives no new partitions until you call :meth:`undrain`.  The call waits up to
+        ``timeout`` seconds, and returns whether the handover is complete.  Work on each partition
+        continues until another worker can take it.  If you call this method from inside the work
+        function, pass ``timeout=0``, because the handover waits for that function to finish.
 
         Raises RuntimeError if this worker is not running, and UringError if the request fails.
         """
@@ -584,13 +588,16 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         return self._get(lambda: self._core.is_drained)
 
     def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
-        """Join as a worker, and call ``work(partition)`` for each partition that it is assigned.
+        """Join as a worker, and call ``work(partition)`` for each partition assigned to it.
 
         Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
-        restarted with backoff.  Before a partition moves to another worker, its work is told to
-        stop: a coroutine is cancelled, and blocking code must check ``partition.is_held``.
+        restarted with backoff.
 
-        :param stop_within: If given, this process is killed when work takes longer than this many
+        The ``work`` function must stop before its partition can move to another worker.  An async
+        function is cancelled.  A blocking function must check ``partition.is_held``, and return
+        once it is False.
+
+        :param stop_within: If given, kill this process when ``work`` takes longer than this many
             seconds to stop.
         """
         self._wait(self._core.run, work, stop_within)
@@ -615,7 +622,7 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
         """Whether this worker still owns the item.
 
         The value becomes False before any other worker can own the item.  If the item is removed or
-        changed, the value becomes False after a short delay, but :meth:`txn` fails immediately.
+        changed, the value can stay True for a moment, but :meth:`txn` is rejected immediately.
         """
         return self._get_held(lambda: self._core.is_held, in_child=False)
 
@@ -631,7 +638,10 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """Not available on an item, which needs two conditions.  Use :attr:`fences` instead."""
+        """Always raises AttributeError; use :attr:`fences` instead.
+
+        Checking that a worker still owns an item takes two transaction conditions, not one.
+        """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
@@ -710,7 +720,7 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         return self._get(lambda: self._core.partitions)
 
     def add(self, name: str, data: Any = None) -> bool:
-        """Add the item ``name``, or replace its ``data`` and restart its work if it exists.
+        """Add the item ``name``.  If it already exists, replace its ``data`` and restart its work.
 
         Returns True if anything changed.  If the item already has the same data, its work keeps
         running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
@@ -752,14 +762,17 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         """Join as a worker, and call ``work(item)`` for each item that this worker is assigned.
 
         Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
-        restarted with backoff.  When an item is removed, changed or moved, its work is told to
-        stop: a coroutine is cancelled, and blocking code must check ``item.is_held``.
+        restarted with backoff.
 
-        :param stop_within: If given, this process is killed when work takes longer than this many
+        The ``work`` function must stop when its item is removed, changed or moved.  An async
+        function is cancelled.  A blocking function must check ``item.is_held``, and return once it
+        is False.
+
+        :param stop_within: If given, kill this process when ``work`` takes longer than this many
             seconds to stop.
-        :param max_items: The most items that this worker runs at a time.  Additional items are
-            marked with an error, and wait until there is room.  Defaults to 2000 in the blocking
-            client, and 50,000 in asyncio and Twisted.
+        :param max_items: The maximum number of items that this worker runs at a time.  Additional
+            items are marked with an error, and wait until there is room.  Defaults to 2000 in the
+            blocking client, and 50,000 in asyncio and Twisted.
         """
         self._wait(self._core.run, work, stop_within, max_items=max_items)
 
@@ -939,7 +952,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def is_last_attempt(self) -> bool:
-        """Whether a failure will be final, because no retry is left."""
+        """Whether this is the last attempt.  If True, the run will not be retried if it fails."""
         return self._core.is_last_attempt
 
 
@@ -960,7 +973,8 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
     def is_stopping(self) -> bool:
         """Whether this worker has been asked to stop, by :meth:`stop` or SIGTERM.
 
-        Shutdown waits for running jobs, so a long job can check this property and finish early.
+        Shutdown waits for running jobs, so a long-running job can check this property and finish
+        early.
         """
         return self._get(lambda: self._core.is_stopping)
 
@@ -969,11 +983,14 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         self._call(self._core.stop)
 
     def run(self, job: Callable[[Run], JobResult]) -> None:
-        """Call ``job(run)`` for each run that this process claims, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each run of the schedule that this process claims.
 
-        SIGTERM and :meth:`stop` let a running job finish.  Cancellation or Ctrl-C tells the job to
-        stop, and another process retries the run.  While no node is reachable, the client keeps
-        trying to reconnect.  Raises ValueError if the schedule has neither ``cron`` nor ``every``.
+        Runs until SIGTERM or :meth:`stop`, and then waits for a running job to finish.  If this
+        call is cancelled or you press Ctrl-C, the job is interrupted instead, and another process
+        retries it.
+
+        While no node is reachable, the client keeps trying to reconnect.  Raises ValueError if the
+        schedule has neither ``cron`` nor ``every``.
         """
         self._wait(self._core.run, job)
 
@@ -1049,7 +1066,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
     def is_stopping(self) -> bool:
         """Whether this worker has been asked to stop, by :meth:`stop` or SIGTERM.
 
-        Shutdown waits for running jobs, so a long job can check this property and finish early.
+        Shutdown waits for running jobs, so a long-running job can check this property and finish
+        early.
         """
         return self._get(lambda: self._core.is_stopping)
 
@@ -1081,8 +1099,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         :param cron: Fire repeatedly according to this cron expression.
         :param every: Fire repeatedly at this interval, in seconds or as a timedelta.
         :param zone: The time zone in which ``cron`` is evaluated.
-        :param missed: Which missed runs of a recurring timer to make up after downtime: "all", or
-            only the "last".
+        :param missed: What a recurring timer does about runs that were missed during downtime.
+            "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
         :param replace: If False, an existing timer is returned unchanged.
         """
@@ -1126,14 +1144,15 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         return self._wait(self._core.cancel, name)
 
     def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now if its run has failed, and return whether it was retried.
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried.
 
-        The run keeps its ``due`` and ``id``.  If it had used up its retries, it gets them all back.
+        The run keeps its ``due`` and ``id``.  If the run had used up its retries, its retry count
+        is reset.
         """
         return self._wait(self._core.retry, name)
 
     def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names start with ``prefix``, and return how many."""
+        """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return self._wait(self._core.retry_failed, prefix)
 
     def history(self, name: str) -> list[PastRun]:
@@ -1163,10 +1182,11 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Call ``job(run)`` for each timer this process claims, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each due timer that this process claims.
 
-        SIGTERM and :meth:`stop` let running jobs finish.  Cancellation or Ctrl-C tells the jobs to
-        stop, and other processes retry them.
+        Runs until SIGTERM or :meth:`stop`, and then waits for the running jobs to finish.  If this
+        call is cancelled or you press Ctrl-C, the jobs are interrupted instead, and other processes
+        retry them.
 
         :param concurrency: The maximum number of jobs that this process runs at a time.
         :param retries: How many times to retry a run whose job raises an exception.
@@ -1335,8 +1355,8 @@ class Settings(Facade, Mapping[str, Decoded], core="uring.client.live_settings.S
     def changes(self) -> Iterator[set[str]]:
         """Yield the names of the changed settings after each update, until :meth:`close`.
 
-        Each result is a set.  The first one covers all changes since you last read the values.  If
-        you iterate slowly, several updates are merged into one set.
+        Each result is a set.  The first set includes everything that has changed since you last
+        read a setting.  If you iterate slowly, several updates are merged into one set.
         """
         self._load()
         return self._iterate(self._core.changes)
@@ -1568,7 +1588,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.lock_queue, name)
 
     def break_lock(self, name: str, token: int | None = None) -> dict[str, Any]:
-        """Forcibly take the lock ``name`` away from its holders, and return who was removed.
+        """Forcibly take the lock ``name`` away from its holders, and return the removed holders.
 
         If ``token`` is given, only the holder or waiter with that fencing token is removed.  Each
         removed holder's lease is revoked, which deletes all keys attached to the lease.  Raises
@@ -1577,7 +1597,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.break_lock, name, token)
 
     def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all leases, each with what it is used for and its first few keys.
+        """Return all leases, each with its purpose and the first few keys attached to it.
 
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """
@@ -1605,7 +1625,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.all_assignments, stale)
 
     def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
-        """Return all partition sets, each with its workers and any partitions not being served.
+        """Return all partition sets, each with its workers and any partitions that nobody serves.
 
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """
@@ -1730,8 +1750,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             :func:`get_op` or :func:`delete_op`.
         :param otherwise: The operations to run if any condition fails.
         :param repeatable: Pass True if running the transaction twice is harmless, so that the
-            client can always retry it.  This matters only for large transactions on etcd, which
-            have no room for the marker that uring uses to detect duplicates.
+            client can always retry it.  This matters only on etcd.  There, uring detects duplicates
+            by adding an operation, which does not fit into a very large transaction.
         """
         return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
@@ -1781,8 +1801,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def close(self) -> None:
         """Stop this client's background work, and close its watches and connections.
 
-        Partition workers, schedules and elections all stop.  The call waits, for at most the
-        client's timeout, until other workers can take over the partitions.
+        Partition workers, schedules and elections all stop.  The call waits until other workers can
+        take over the partitions, but no longer than the client's timeout.
 
         Code that still holds a lock gets LockLost.  The lock becomes free when that code releases
         it, or when its lease expires.
@@ -1940,10 +1960,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param cron: A cron expression, such as ``"0 3 * * *"``.
         :param every: The interval between runs, in seconds or as a timedelta.
         :param zone: The time zone in which ``cron`` is evaluated.
-        :param missed: Which missed runs to make up after downtime: "all", only the "last", or
-            "none".
+        :param missed: What to do about runs that were missed during downtime.  "all" executes each
+            of them, "last" executes only the most recent one, and "none" skips them.
         :param retries: How many times to retry a run whose job raises an exception.
-        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param ttl: If a worker's machine fails, other workers retry its jobs after this many
+            seconds.
         :param max_attempts: Give up on a run after this many attempts, including attempts that
             crashed the process.  By default, crashed runs are retried indefinitely.
         :param time_limit: How many seconds an attempt may take before it counts as failed.
@@ -1975,7 +1996,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         Any process can set, cancel or run the timers in the set.
 
-        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param ttl: If a worker's machine fails, other workers retry its jobs after this many
+            seconds.
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  This setting is stored in the cluster and applies to all processes.  None
             leaves it unchanged, and 0 turns the history off.
@@ -1985,9 +2007,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def run_schedules(self) -> None:
         """Wait until all schedules and timer sets running in the background have stopped.
 
-        Call this after their ``start()`` methods to keep the process alive.  SIGTERM stops them
-        after their running jobs finish.  Cancellation or Ctrl-C interrupts the running jobs, which
-        other processes then retry.
+        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, the
+        running jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs
+        are interrupted instead, and other processes retry them.
         """
         self._wait(self._core.run_schedules)
 
@@ -2029,9 +2051,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         :param decode: A function that converts each stored value, such as ``json.loads``.  If the
             function raises an exception, the setting keeps its previous value.
-        :param lazy: In the blocking client, True loads the settings on the first read, so you do
-            not have to start them.  In the other clients, True lets the settings start while the
-            cluster is down.  Either way, reads raise Unavailable if no values could be loaded yet.
+        :param lazy: If True, the blocking client loads the values on the first read, so you do not
+            have to call ``start()``.  In asyncio and Twisted, you still call ``start()``, but it
+            succeeds even if the cluster is down.  Reading a setting raises Unavailable until the
+            values have been loaded.
         """
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
@@ -2067,7 +2090,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         :param assignments: The name of the set.
         :param count: How many partitions to spread the items over, rounded up to a power of two.
-            At most this many workers can be busy.
+            This is also the maximum number of workers that can own items.
         """
         return self._call(
             self._core.assignments,
@@ -2100,7 +2123,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:
-        """Return :class:`Partitions`, which divides work into numbered shares among workers.
+        """Return :class:`Partitions`, a set of numbered shares of work that workers divide up.
 
         Each partition is owned by one worker at a time.  Raises ValueError or TypeError for an
         invalid argument.
@@ -2108,10 +2131,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param partitions: The name of the partition set.
         :param count: The number of partitions.  It is used only if the set does not exist yet.
         :param name: This worker's name.  A named worker keeps its partitions across a restart.
-        :param grace: How many seconds a named worker has to come back after a graceful stop, before
-            its partitions move to other workers.
-        :param ttl: If this machine fails, its partitions move to other workers after this many
-            seconds.
+        :param grace: How many seconds a named worker's partitions stay reserved after it stops
+            gracefully.  If it has not restarted by then, they move to other workers.
+        :param ttl: If this worker's machine fails, its partitions move to other workers after this
+            many seconds.
         :param weight: The size of this worker's share, relative to other workers.
         :param zone: This worker's location, which other clients can read with
             :meth:`Partitions.owner`.

@@ -60,7 +60,7 @@ class Command:
         return unanswered(self.is_read, reason)
 
     def stamped(self, key: str, stamp: int) -> Self:
-        """Add a stamp, which lets the cluster detect late duplicates of this command.
+        """Add ``stamp``, a value from the cluster that lets nodes detect late duplicates.
 
         ``key`` is added as the idempotency key unless the command already has one.  A Lock command
         needs no key, because its lease ID serves that purpose.

@@ -26,7 +26,7 @@ from uring.runtime.errors import most_informative, none_reachable
 from uring.runtime.happy_eyeballs import DELAY_SECONDS
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.5
-"""The initial and maximum delay after all nodes have been tried.  It doubles with each round."""
+"""The first and longest delay between rounds of trying all nodes.  It doubles each round."""
 ATTEMPT_SHARE = 2 / 3
 """The fraction of a call's timeout that one attempt may use.
 
@@ -36,9 +36,13 @@ the request failed.
 ATTEMPT_SECONDS_MIN = 0.25
 """The minimum time that a lock request waits for one node."""
 STAMP_SECONDS = 2.0
-"""How long a stamp is reused.  Even the busiest cluster keeps a stamp valid for 13 seconds."""
+"""How long the client reuses a stamp, the value that lets nodes detect late duplicate writes.  This
+is safe because even the busiest cluster accepts a stamp for 13 seconds.
+"""
 REPLICATED_ERRORS = (404, 409, 412)
-"""The statuses of errors that depend on the replicated state.
+"""The HTTP statuses of errors that depend only on the cluster's data.  A retry with the same
+idempotency key receives the same error as the first attempt, so these errors prove that the write
+failed.  After any other error, an earlier attempt may still have succeeded.
 
 A retry with the same idempotency key gets the same error as the first attempt, so these errors are
 conclusive.  Other errors say nothing about earlier attempts.
@@ -53,13 +57,15 @@ class Limits(NamedTuple):
     retry: bool
     wait_for_ready: bool
     patience: float | None = None
-    """If set, how long to keep retrying all nodes.  ``retry`` then applies only to writes."""
+    """How many seconds to keep retrying all nodes, or None.  If this is set, the ``retry`` flag
+    affects only writes.
+    """
     ttl: float = float("inf")
     """The TTL of the lease that the call is about, if any."""
 
     @property
     def delay(self) -> float:
-        """How long to wait before also trying a connection or renewal on the next node."""
+        """How long to wait for a connection or lease renewal before also trying the next node."""
         return min(DELAY_SECONDS, self.ttl / 12)
 
     def after(self, seconds: float) -> Limits:
@@ -69,7 +75,7 @@ class Limits(NamedTuple):
 
 
 class Transport(ABC):
-    """Sends requests to one of ``endpoints``, and fails over to the next if that node cannot serve.
+    """Sends requests to one of ``endpoints``, and fails over if that node is unavailable.
 
     A request is resent only if it certainly had no effect, or if a duplicate is harmless.
     Duplicates are harmless for reads, and for writes that have an idempotency key.
@@ -160,12 +166,11 @@ class Transport(ABC):
         return limits.timeout * (1 if is_last else ATTEMPT_SHARE)
 
     def move_on(self) -> None:
-        """Send future requests to the next node."""
         self._current = (self._current + 1) % len(self.endpoints)
         self.moves += 1
 
     def move_on_after(self, moves: int) -> None:
-        """Switch to the next node, unless another call has switched since ``moves`` was read."""
+        """Switch to the next node, unless that has happened since the caller read ``moves``."""
         if self.moves == moves:
             self.move_on()
 
@@ -176,7 +181,7 @@ class Transport(ABC):
         return f"{self._key_prefix}{self._keys:08x}"
 
     def lease_limits(self, ttl: float) -> Limits:
-        """Return limits that leave time to retry a call before a lease with this TTL expires."""
+        """Return timeouts short enough to allow a retry before a lease with this TTL expires."""
         own = self.limits
         timeout = max(ttl / 3, own.timeout) if own.retry or own.patience else ttl / 3
         return Limits(timeout, self._short_attempt(ttl), True, own.wait_for_ready, ttl=ttl)
@@ -189,10 +194,11 @@ class Transport(ABC):
         return self.ask(command, limits)
 
     async def ask_once(self, request: Command, limits: Limits, read_stamp: Call) -> Answer:
-        """Like :meth:`ask`, but the write takes effect only once, however late a duplicate arrives.
+        """Like :meth:`ask`, but ensure that the write is applied only once, even after retries.
 
-        Every attempt carries the same stamp, which is fetched from the cluster by sending
-        ``read_stamp``.  Older nodes and etcd do not support stamps.
+        Every attempt carries the same stamp, a value that lets nodes detect even very late
+        duplicates.  The ``read_stamp`` request fetches it from the cluster.  Older nodes and etcd
+        do not support stamps.
         """
         began = self.seconds()
         while True:

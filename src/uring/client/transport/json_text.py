@@ -28,7 +28,6 @@ _decode = json.JSONDecoder().decode
 
 
 def encode(body: Any) -> bytes:
-    """Encode ``body`` as JSON, or raise InvalidType if it is not serializable."""
     try:
         return _encode(body).encode()
     except UnicodeEncodeError:
@@ -38,7 +37,7 @@ def encode(body: Any) -> bytes:
 
 
 def encode_trusted(body: Any) -> bytes:
-    """A much faster :func:`encode` for uring's own data; it accepts dates, bytes and NaN."""
+    """A much faster :func:`encode` for trusted data.  It does not reject dates, bytes or NaN."""
     import msgspec
 
     try:
@@ -48,7 +47,6 @@ def encode_trusted(body: Any) -> bytes:
 
 
 def decode(text: bytes) -> Any:
-    """Decode JSON, or raise ValueError if it is malformed."""
     if fast_decode := getattr(sys.modules.get("msgspec.json"), "decode", None):
         try:
             return fast_decode(text)

@@ -11,19 +11,20 @@ from uring.runtime.step_timer import StepTimer
 LATE_SECONDS = 0.4
 """How long a connection with a pending call may be silent before it is pinged."""
 QUIET_SECONDS = 3.4
-"""How long a connection with only watches and lock waiters may be silent before it is pinged.
+"""How long a connection may be silent before it is pinged, if only watches and lock waiters use it.
+Leases with the default TTL are renewed more often than this, so their holders need no pings.
 
 Leases with the default TTL are renewed more often than this, which makes the ping unnecessary.
 """
 SILENT_SECONDS, DEAD_SECONDS = 0.8, 1.2
-"""A connection counts as silent, and later as dead, this long after an unanswered ping."""
+"""How long after an unanswered ping a connection counts as silent and as dead, respectively."""
 STEP_SECONDS = 0.2
 
 
 class Liveness:
     """Pings a connection when data is overdue.  Any incoming byte counts as a sign of life.
 
-    ``patience`` returns how long to tolerate silence: LATE_SECONDS, QUIET_SECONDS, or None if
+    The ``patience`` callback returns how long to wait for data before sending a ping, or None if
     nothing is waiting for the node.  ``on_change`` is called when the connection falls silent or
     recovers, and periodically while it is dead.  All calls on the connection share one timer.
     """
@@ -53,7 +54,7 @@ class Liveness:
         return self._timeouts is not None and self._timeouts > 1
 
     def asked(self) -> None:
-        """Note that something was sent, so that a response is now expected."""
+        """Record that a message was sent, so that the node is now expected to respond."""
         if not self._is_asked:
             self._is_asked, self._since = True, self._seconds()
             if self._timeouts is not None:

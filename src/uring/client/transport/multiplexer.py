@@ -50,7 +50,6 @@ class Multiplexer(ABC):
         return message
 
     async def call(self, command: Command, fields: Any, limit: float) -> Answer:
-        """Send ``command`` with these ``fields``, and wait up to ``limit`` seconds for a reply."""
         self._rid = rid = self._rid + 1
         reply, deadline = self._runtime.future(), self._runtime.seconds() + limit
         if deadline < self._timer_at:
@@ -77,14 +76,13 @@ class Multiplexer(ABC):
                 self._close_if_idle()
 
     def subscribe(self, name: str, fields: dict[str, Any], feed: Feed) -> None:
-        """Send a streaming command, and deliver its messages, including any error, to ``feed``."""
         self._rid = rid = self._rid + 1
         message = self._message(name, rid, fields)
         self._attach(rid, feed)
         self._send(message, False)
 
     def retire(self) -> None:
-        """Move feeds to another connection where possible, and close this one once it is idle."""
+        """Close this connection once it is idle, moving its streams elsewhere if possible."""
         self.closes_when_idle = True
         for feed in list(self._feeds.values()):
             if feed.can_move:
@@ -96,7 +94,7 @@ class Multiplexer(ABC):
             feed.end()
 
     def give_up(self) -> None:
-        """End all feeds, and fail the calls that are safe to retry.  Other calls keep waiting."""
+        """End all streams, and fail the calls that are safe to retry.  Other calls keep waiting."""
         for reply, _, command in list(self._calls.values()):
             if command.is_read or command.repeatable:
                 resolve(reply, f"{self.endpoint} is not responding")
@@ -150,7 +148,6 @@ class Multiplexer(ABC):
                 resolve(reply, "")
 
     def received(self, sent: Any) -> None:
-        """Handle a message from the node."""
         try:
             message = self._decode(sent)
             is_reply = "code" in message
@@ -165,7 +162,7 @@ class Multiplexer(ABC):
             feed.on_message(message)
 
     def lost(self, reason: str) -> None:
-        """Fail all pending calls and end all feeds, because the connection was lost."""
+        """Fail all pending calls and end all streams, because the connection was lost."""
         self._set_timer(float("inf"))
         self._on_close(self)
         self.end_feeds()

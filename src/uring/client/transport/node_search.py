@@ -1,4 +1,4 @@
-"""Finds a responsive node by racing connections to all endpoints and addresses, as in RFC 8305."""
+"""Finds a responsive node by trying all addresses concurrently ("Happy Eyeballs", RFC 8305)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 
 
 class Node:
-    """The connections to one address of an endpoint.  ``on_change`` reports changes in liveness."""
+    """The connections to one node address.  Calls ``on_change`` if the node hangs or recovers."""
 
     def __init__(
         self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[Node], None]
@@ -43,20 +43,20 @@ class Node:
         return [each.liveness for each in (self.rest, self.connection) if each is not None]
 
     def retire(self) -> None:
-        """Move feeds elsewhere, and close the connections once their calls have finished."""
+        """Move streams to another node, and close the connections once they are idle."""
         self.rest.retire()
         if self.connection is not None:
             self.connection.retire()
 
     def give_up(self) -> None:
-        """Abort every call and feed that can be resumed on another node."""
+        """Abort every call and stream that can be resumed on another node."""
         self.rest.give_up()
         if self.connection is not None:
             self.connection.give_up()
 
 
 class Fallback(NamedTuple):
-    """A record that a node must be reached over REST, valid until the time ``until``."""
+    """Remembers that a node must be reached over REST.  The entry expires at the time ``until``."""
 
     until: float
     has_websocket: bool
@@ -69,7 +69,7 @@ class Plan(NamedTuple):
     endpoints: Sequence[str]
     needs_websocket: bool
     is_replacement: bool
-    """Whether the current node is silent, in which case even a sole address must be probed."""
+    """Whether the search replaces an unresponsive node.  If so, even a single address is probed."""
     delay: float
     timeout: float
     """The timeout for each address, in seconds."""
@@ -105,10 +105,11 @@ class Finder:
     async def find(self, plan: Plan, failures: dict[str, UringError]) -> Node:
         """Return the first node that responds, or raise UringError.
 
-        Each endpoint's error is recorded in ``failures`` as it happens.  A node that rejects the
-        connection, as it does during an election, is retried for as long as another attempt is
-        pending.  An address that hangs gets additional connection attempts, because a load balancer
-        may route them to another node, or the first handshake may have been lost.
+        Each endpoint's error is recorded in ``failures`` as it happens.
+
+        Nodes reject connections during an election, so such a node is retried while any other
+        attempt is still pending.  If an attempt hangs, the same address is tried again in parallel.
+        The first handshake may have been lost, or a load balancer may pick another node.
         """
 
         def failed(endpoint: str, error: UringError) -> None:

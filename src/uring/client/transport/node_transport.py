@@ -1,7 +1,7 @@
 """The transport to uring nodes, which uses one WebSocket for commands and REST for other calls.
 
-The client leaves a silent node only after it has opened another connection.  It therefore stays
-connected if its own link is slow, or if the only node is merely busy.
+If a node stops responding, the client keeps that connection until it has opened another one.  This
+avoids disconnecting when the client's own network is slow, or when the only node is merely busy.
 """
 
 from __future__ import annotations
@@ -115,7 +115,10 @@ class NodeTransport(Transport):
     # -- calls -----------------------------------------------------------------------------------
 
     def lease_limits(self, ttl: float) -> Limits:
-        """Return limits with the normal attempt timeout, as pings already detect silent nodes."""
+        """Return the limits for lease calls.
+
+        Over a WebSocket, attempts keep their normal timeout, because pings detect a dead node.
+        """
         limits = super().lease_limits(ttl)
         if self._http is not None:
             return limits

@@ -24,12 +24,11 @@ class Status:
         raise self.exception()
 
     def exception(self) -> UringError:
-        """Return the exception that corresponds to this error response."""
         return error_from(self.code, self.error)
 
 
 class Answer(Status):
-    """A WebSocket reply, or an HTTP response if ``rid`` is None."""
+    """A node's response to a request.  ``rid`` is the WebSocket request ID, or None for HTTP."""
 
     __slots__ = ("code", "data", "error", "etag", "is_repeated", "rid")
 
@@ -67,15 +66,13 @@ class Request(NamedTuple):
     repeatable: bool = False
     """Whether the request can safely be resent when its outcome is unknown."""
     accepts: int = 0
-    """An error status to treat as a valid response, instead of trying another node."""
+    """An HTTP error status that is returned to the caller, instead of causing a retry."""
 
     @property
     def is_read(self) -> bool:
-        """Whether the request is read-only."""
         return self.method == "GET"
 
     def unanswered(self, reason: str) -> UringError:
-        """Return the error for a lost response, which is OutcomeUnknown if this is a write."""
         return unanswered(self.is_read, reason)
 
     def for_http(self) -> Self:

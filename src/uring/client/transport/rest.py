@@ -43,7 +43,7 @@ async def send(
 
 
 class RestConnections:
-    """The HTTP connections to one node.  An extra request stands in for a ping."""
+    """The HTTP connections to one node, whose health is checked with an extra request."""
 
     def __init__(
         self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[], None]
@@ -64,7 +64,6 @@ class RestConnections:
     async def send(
         self, request: Request, headers: Mapping[str, str], limit: float, write: Write | None = None
     ) -> Answer:
-        """Send a request to this node, and return the response; see :func:`send`."""
         self.liveness.asked()
         sending = self._runtime.start(
             send(self._client(), self._endpoint, request, headers, limit, write)

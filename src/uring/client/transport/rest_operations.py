@@ -54,7 +54,7 @@ a POST, or the query string for other methods.
 
 
 class Operation(Command):
-    """A REST call from :data:`ROUTES`.  A response with the status ``accepts`` is not retried."""
+    """A call to a route in :data:`ROUTES`.  ``accepts`` is an error status that is not retried."""
 
     __slots__ = ("is_stale",)
 

@@ -12,9 +12,13 @@ from uring.client.transport.websocket_frames import WebSocket
 from uring.runtime.base import Runtime
 
 STAMPED, UNSTAMPED = "uring.3", "uring.2"
-"""The subprotocols of nodes that support a shared WebSocket, with and without stamps."""
+"""The WebSocket subprotocols for a shared connection.  Only nodes that speak the first one support
+stamps, which detect late duplicate writes.
+"""
 UNREAD_FROM = 2048
-"""With this many calls in flight, an older node may stop reading pings and so appear silent."""
+"""An older node may stop reading from the connection once this many calls are in flight.  It then
+misses pings, and appears to be down.
+"""
 
 
 class Connection(Multiplexer):

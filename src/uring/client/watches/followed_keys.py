@@ -25,10 +25,10 @@ class FollowedKeys:
             async for keys, changed in changes:
                 ...
 
-    The first result holds the existing keys, and another result follows each transaction.  The same
-    dictionary is updated in place until the keys have to be reloaded.  If ``start`` is given, only
-    keys changed at or after that revision are included.  Watch events do not include leases, so a
-    changed key always has a ``lease`` of 0.
+    The first result contains the existing keys.  After that, there is one result per transaction.
+    The same dictionary is updated in place until the keys have to be reloaded.  If ``start`` is
+    given, only keys changed at or after that revision are included.  Watch events do not include
+    leases, so a changed key always has a ``lease`` of 0.
     """
 
     def __init__(self, context: Context, prefix: str, start: int | None = None) -> None:
@@ -52,10 +52,11 @@ class FollowedKeys:
         return self.is_filled and watch.is_connected and self._caught_up_in == watch._subscriptions
 
     async def confirm(self) -> None:
-        """Restore :attr:`is_current` after each reconnection.  Runs until cancelled.
+        """Set :attr:`is_current` again once the keys have caught up after a reconnection.
 
-        A resumed watch does not signal when it has caught up, and its node may be lagging.  This
-        method therefore compares the local keys with the result of a linearizable read.
+        Runs until cancelled.  A resumed watch does not signal when it has caught up, and its node
+        may be lagging.  This method therefore compares the local keys with the result of a
+        linearizable read.
         """
         watch = self.watch
         while True:

@@ -14,14 +14,12 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 STREAM_PROGRESS_SECONDS, STREAM_SILENCE_SECONDS = 2, 4.5
-"""An event stream cannot be pinged, so the node is asked to report progress more often."""
+"""For a watch over server-sent events: how often the node reports progress, and how much silence
+counts as a lost connection.  Both are short, because an event stream cannot be pinged.
+"""
 
 
 async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> None:
-    """Open a watch on the current node, and deliver its messages to ``feed``.
-
-    Raises UringError if the watch cannot be opened.
-    """
     transport = context.transport
     connection = await transport.connection()
     if connection is not None:

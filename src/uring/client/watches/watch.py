@@ -28,7 +28,9 @@ Retrying is worthwhile because a lagging node may not know a new token yet, and 
 may affect only one node.
 """
 WAITING_MAX = 1000
-"""How many unread changes a watch buffers.  A full watch pauses until half of them are read."""
+"""How many unread changes a watch buffers.  When the buffer is full, the watch pauses until half of
+the changes have been read.
+"""
 
 
 @frozen
@@ -48,14 +50,15 @@ class Change:
 
 @frozen
 class Snapshot:
-    """One part of the full state, as reported by a watch.
+    """A part of the complete state that a watch reports, such as all keys under its prefix.
 
-    A watch sends a snapshot if you ask for one, or if the changes it needs have been compacted.  A
-    large snapshot arrives in several parts.
+    A watch sends a snapshot if you ask for one, or if the cluster has already discarded the changes
+    that the watch would report next.  A large snapshot arrives in several parts.
 
     :ivar revision: The revision at which the state was read.
     :ivar items: The entries in this part, as dictionaries.
-    :ivar begins: True for the first part.  Discard any state that you have built up so far.
+    :ivar begins: True for the first part.  When you receive it, discard any state that you have
+        built up so far.
     :ivar ends: True for the last part.
     """
 

@@ -22,15 +22,15 @@ _DATA, _HEADERS, _RST_STREAM, _SETTINGS, _GOAWAY = 0, 1, 3, 4, 7
 _END_STREAM = _ACK = 1
 _END_HEADERS = 4
 _HEADER, _TERM, _TOKEN, _TTL, _GRANTED_TTL = 1, 4, 2, 3, 4
-"""The numbers of fields in the responses."""
+"""The protobuf field numbers in etcd's responses."""
 _KEEP_ALIVE = "Lease/LeaseKeepAlive"
 
 
 class EtcdLease:
-    """A lease in etcd that the witness looks after.
+    """An etcd lease that the witness renews and revokes.
 
-    ``order`` contains a ``key`` that the etcd user is allowed to read, and the ``login``
-    credentials if etcd requires them.
+    ``order`` holds the worker's instructions.  Its ``key`` field is a key that the etcd user may
+    read, and its ``login`` field has the credentials if etcd requires them.
     """
 
     def __init__(self, lease: int, order: dict[str, Any]) -> None:

@@ -24,7 +24,7 @@ from uring.runtime.monkey_patching import has_gevent_without_threads
 
 @define(eq=False)
 class WatchedLease:
-    """The connection to the witness for one lease.  ``times`` is memory shared with the witness."""
+    """The connection to the witness for one lease, whose deadlines are shared in ``times``."""
 
     times: MutableSequence[float]
     _channel: socket.socket
@@ -39,11 +39,9 @@ class WatchedLease:
         self._stop_reading = self._runtime.add_reader(self._channel.fileno(), self._read)
 
     def wake(self) -> None:
-        """Tell the witness to reread the shared deadlines."""
         self._send(WAKE)
 
     def release(self) -> None:
-        """Tell the witness to stop watching this lease."""
         self._send(RELEASED)
         self._disconnect()
 

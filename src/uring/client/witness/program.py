@@ -30,9 +30,13 @@ if TYPE_CHECKING:
     from typing import Any
 
 VARIABLE = "URING_WITNESS"
-"""The environment variable that identifies a worker's socket to its parent, as DESCRIPTOR:INODE."""
+"""The environment variable that tells a worker which socket leads to its parent, the witness.  The
+format is DESCRIPTOR:INODE.
+"""
 BY_WORKER, BY_WITNESS, KILL_AT = range(3)
-"""The indexes of the deadlines in the shared memory.
+"""The positions of three deadlines in the shared memory.  BY_WORKER is when the lease expires
+according to the worker's last renewal, and BY_WITNESS is the same for the witness's last renewal.
+KILL_AT is when to kill the worker.  A value of 0 means that there is no deadline.
 
 The first two say when the lease runs out, based on the last renewal by the worker and by the
 witness respectively.  The third says when to kill the worker.  A value of 0 means no deadline.
@@ -41,15 +45,16 @@ MEMORY_BYTES = 3 * 8
 MARGIN = 0.1
 """The fraction of the TTL kept in reserve, to allow for clock drift and for stopping the work."""
 WAKE, RELEASED = b"w", b"r"
-"""The channel's two messages: "reread the deadlines" and "stop watching this lease"."""
+"""The two messages that a worker sends to the witness: "reread the deadlines" and "stop watching
+this lease".
+"""
 _LATE = 0.4
 """The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
 it when 0.57 are left."""
 REVOKE_SECONDS = 20.0
 """How long the witness keeps trying to revoke a dead worker's lease before letting it expire.
 
-It cannot try for the whole TTL, which may be days, because supervisors wait for ``uring run`` to
-exit.
+Trying for the whole TTL could take days, and ``uring run`` would not exit in the meantime.
 """
 _RETRY_SECONDS = 0.05
 _DELAY_SECONDS = 0.25
@@ -60,7 +65,7 @@ _POLL_SECONDS_MAX = 3600.0
 """poll() refuses time-outs of more than 24 days."""
 _SECURE = "https://"
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
-"""The numbers of these system calls, which the architectures of Linux share."""
+"""The Linux system call numbers, which are the same across architectures."""
 _FILE = os.path.abspath(__file__)
 _PACKAGES = os.path.normpath(os.path.join(_FILE, "../../../.."))
 _PASSED_ON = {
@@ -89,7 +94,6 @@ def open_pidfd(pid: int) -> int:
 
 
 def signal_pidfd(pidfd: int, number: int) -> None:
-    """Send a signal to the process that ``pidfd`` refers to, or raise OSError."""
     if hasattr(signal, "pidfd_send_signal"):
         signal.pidfd_send_signal(pidfd, number)
     else:

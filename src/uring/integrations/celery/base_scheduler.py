@@ -27,7 +27,6 @@ class BaseScheduler(beat.Scheduler):
         super().__init__(app, *args, **options)
 
     def tick(self, *args: Any, **options: Any) -> float:
-        """Run one iteration of the scheduler, and return the seconds until the next one."""
         if self._delayed is None:
             self._delayed = DelayedSender(self.app, self._configuration)
             self._start()

@@ -15,16 +15,17 @@ _OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError"}
 def connect_once(connection: Any) -> None:
     """Connect to the broker, trying each of its addresses only once.
 
-    Celery would keep retrying, even though another beat may be able to send the task.
+    By default, Celery keeps retrying.  That would delay the task, even though another beat may be
+    able to send it.
     """
     connection.ensure_connection(max_retries=len(connection.alt), interval_start=0, interval_step=0)
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Return whether ``error`` was caused by the task or its arguments rather than a server.
+    """Return whether ``error`` was caused by the task or its arguments, not by an outage.
 
-    Both transports and libraries such as celery-once can raise any type of exception, so this
-    function mostly looks at where the error was raised.
+    Broker transports can raise any type of exception, and so can libraries such as celery-once.
+    This function therefore mostly looks at where the error was raised.
     """
     cause = error.__context__
     if not isinstance(error, SchedulingError) or cause is None:

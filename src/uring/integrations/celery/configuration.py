@@ -25,7 +25,6 @@ class Configuration(NamedTuple):
 
 
 def configure(app: Celery[Any]) -> Configuration:
-    """Return the configuration from the application's ``uring_*`` settings, without connecting."""
     prefix, ttl, given, shared = read_prefix(app), read_ttl(app), _client_settings(app), None
     if hasattr(django_settings(), "URING"):
         from uring.integrations.django import client
@@ -54,7 +53,7 @@ def read_ttl(app: Celery[Any]) -> float:
 
 
 def can_use_django_client(app: Celery[Any], own: Client) -> bool:
-    """Return whether a Django project's client has the same cluster and credentials as ``own``."""
+    """Return whether Django's client uses the same cluster and credentials as ``own``."""
     if django_settings() is None:
         return False
     if not _client_settings(app):

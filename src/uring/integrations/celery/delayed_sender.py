@@ -22,7 +22,7 @@ from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.recipes.celery_names import delayed_tasks
 
 CONCURRENCY = 4
-"""How many delayed tasks are sent at a time, and so the most that a crash can duplicate."""
+"""How many delayed tasks are sent at a time.  A crash can duplicate at most this many tasks."""
 BACKOFF_SECONDS = (1, 30)
 
 log = logging.getLogger("celery.beat")
@@ -43,7 +43,7 @@ class DelayedSender:
 
     @contextmanager
     def stopping(self) -> Iterator[None]:
-        """Stop claiming tasks, and wait after the ``with`` block for those still being sent."""
+        """Stop claiming tasks on entry, and wait on exit for the tasks that are being sent."""
         self._is_stopping, deadline = True, time.monotonic() + STOP_SECONDS
         if self._timers is not None:
             self._timers.stop()

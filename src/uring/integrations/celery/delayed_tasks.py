@@ -85,7 +85,6 @@ def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bo
 
 
 def decode(app: Celery[Any], data: Any) -> Signature[Any]:
-    """Return the Celery signature that is stored in a timer's ``data``."""
     return app.signature(loads(json_text.encode(data["signature"])))
 
 

@@ -15,7 +15,6 @@ log = logging.getLogger("celery.beat")
 
 
 def django_settings() -> Any:
-    """Return Django's settings, or None outside a Django project."""
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
     return settings if settings is not None and settings.configured else None
 
@@ -29,7 +28,7 @@ def close_old_connections() -> None:
 
 
 def warn_of_database_entries(scheduled: Collection[str], stopped: Event) -> None:
-    """Warn about django-celery-beat entries that this beat ignores, until ``stopped`` is set."""
+    """Warn about ignored django-celery-beat entries until the event ``stopped`` is set."""
     if "django_celery_beat.models" not in sys.modules:
         return
     reported = None

@@ -22,8 +22,8 @@ _TASK_IDS = uuid.UUID("3f0c5a52-8d0e-4b6f-9a41-6c1e7d2b9e37")
 def name_of(prefix: str, entry: ScheduleEntry) -> str:
     """Return the name of the uring schedule for a beat ``entry``.
 
-    Names that are invalid or too long are escaped and shortened, because Celery names an unnamed
-    entry after all its arguments.
+    The name is escaped and shortened if necessary.  If an entry has no name, Celery builds one from
+    the task's arguments, so the name can be long and contain any character.
     """
     name = str(entry.name)
     if len(name) <= NAME_MAX and is_valid_name(name):
@@ -33,7 +33,7 @@ def name_of(prefix: str, entry: ScheduleEntry) -> str:
 
 
 def timetable_of(entry: ScheduleEntry) -> Timetable:
-    """Return the entry's timetable for display, worded identically in every process."""
+    """Return the entry's timetable for display.  Its text is the same in every process."""
     schedule = entry.schedule
     zone = getattr(getattr(schedule, "tz", None), "key", None) or "UTC"
     if type(schedule) is schedules.schedule and not schedule.relative:
@@ -65,7 +65,7 @@ def last_run_ms(entry: ScheduleEntry) -> int:
 def follow_state(entry: ScheduleEntry, state: State) -> None:
     """Update ``entry`` with the runs that other beats have recorded in ``state``.
 
-    If this beat made the last run, the entry keeps its more precise ``last_run_at``.
+    If this beat sent the last task itself, the entry keeps its more precise ``last_run_at``.
     """
     entry.total_run_count = state.count
     if last_run_ms(entry) != state.begun:

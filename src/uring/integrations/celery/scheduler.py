@@ -41,7 +41,6 @@ class Scheduler(BaseScheduler):
         return f"    . uring schedules -> {self._configuration.prefix}*"
 
     def setup_schedule(self) -> None:
-        """Load the entries from ``beat_schedule``, and add Celery's default entries."""
         # In the order of the base class, the merge would remove celery.backend_cleanup again.
         self.merge_inplace(self.app.conf.beat_schedule)
         self.install_default_entries(self.schedule)
@@ -73,7 +72,6 @@ class Scheduler(BaseScheduler):
                 Path(self._schedule_file).touch()
 
     def is_due(self, entry: beat.ScheduleEntry) -> Any:
-        """Return Celery's verdict on whether ``entry`` is due, and when to check it again."""
         close_old_connections()
         return super().is_due(entry)
 

@@ -15,12 +15,13 @@ from threading import Thread
 TICK_SECONDS = 2.0
 """How long a tick waits for the cluster before returning control to Celery.
 
-Celery records that beat is alive, and notices that an embedded beat must stop, only between ticks.
+Ticks must be short, because Celery needs control to record that beat is alive, and to notice that
+an embedded beat must stop.
 """
 PAUSE_SECONDS = 0.01
-"""A token delay between ticks, because Celery calls ``sync`` only if a tick returns a delay."""
+"""A minimal delay between ticks.  Celery calls ``sync`` only if a tick returns a nonzero delay."""
 STOP_SECONDS = 3.0
-"""How long shutdown waits for the last tick to finish with the cluster and the broker."""
+"""How long shutdown waits for the last tick's requests to the cluster and the broker."""
 
 
 class Ticker:
@@ -39,8 +40,9 @@ class Ticker:
     def tick(self, waits_for_cluster: Callable[[], bool]) -> float:
         """Run one tick in the thread, and return its result.
 
-        During a cluster outage, this returns early, and the next call collects the result.  If a
-        schedule or the broker hangs, this call blocks too, so liveness probes fail.
+        During a cluster outage, this method returns before the tick has finished, and the next call
+        collects the result.  If a schedule or the broker hangs, this method blocks too, which makes
+        liveness probes fail.
         """
         if not self._is_busy:
             self._is_busy = True

@@ -21,13 +21,15 @@ from uring.recipes.schedules.state import Attempt, State
 from uring.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)
-"""How often beat checks its local copy of the schedules, since the watch cannot wake it up."""
+"""How often beat checks its local copy of the schedules.  Beat has to poll, because a watch cannot
+wake it up.
+"""
 EARLY = timedelta(seconds=0.01)
 """How long before its due time an entry is checked, matching Celery's own scheduler."""
 TOLERANCE_MS = 200
-"""Changes to the next due time that are smaller than this are not stored."""
+"""A schedule's next due time is rewritten only if it has moved by more than this."""
 HANDICAP = timedelta(seconds=0.5)
-"""The extra delay for a beat whose send failed, so that another beat gets to retry first."""
+"""The extra delay after this beat fails to send a task, so that another beat can retry first."""
 NEVER = from_ms(TIME_MAX)
 TOO_LATE = "not sent: beat_cron_starting_deadline has passed"
 

@@ -22,7 +22,6 @@ _PARAMETER = re.compile(r":(\w+)")
 
 
 def check_database(using: str) -> None:
-    """Raise ImproperlyConfigured unless ``using`` names a supported database."""
     check_alias(using)
     if connections[using].vendor not in VENDORS:
         raise ImproperlyConfigured(
@@ -37,8 +36,6 @@ def check_alias(using: str) -> None:
 
 
 class DjangoConnection(Connection):
-    """This thread's connection to the database ``using``."""
-
     fence_table, outbox_table = "uring_fence", "uring_outbox"
     IntegrityError = IntegrityError
     TransactionError = TransactionManagementError

@@ -50,7 +50,7 @@ class RelayHook(Hook):
 
 @define(eq=False)
 class DirectHook(Hook):
-    """A commit hook that changes a timer without the outbox, once all open transactions commit."""
+    """A commit hook that changes a timer directly, once all open transactions have committed."""
 
     change: Callable[[], object]
     open_transactions: int
@@ -69,8 +69,8 @@ class DirectHook(Hook):
 def open_transactions() -> list[BaseDatabaseWrapper]:
     """Return this thread's connections that have an open transaction.
 
-    Django's TestCase wraps each of its databases in a transaction.  Those wrappers count as a
-    single transaction, and are ignored if the code under test has opened its own.
+    Django's TestCase wraps each of its databases in a transaction.  Those transactions are ignored
+    if the code under test has opened its own.  Otherwise, only one of them is returned.
     """
     found = [
         each

@@ -25,10 +25,6 @@ _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
 
 
 def read_setting() -> dict[str, Any]:
-    """Return the items of the ``URING`` setting that are not None.
-
-    Raises ImproperlyConfigured if the setting is invalid.
-    """
     given = getattr(settings, "URING", {})
     if not isinstance(given, Mapping):
         raise ImproperlyConfigured('URING must be a dict such as {"ENDPOINTS": ["10.0.0.1:8080"]}')
@@ -73,7 +69,6 @@ def client_configuration() -> Configuration:
 
 
 def name_prefix() -> str:
-    """Return ``URING["PREFIX"]``, or raise ImproperlyConfigured if it is invalid."""
     return str(read_setting().get("PREFIX", ""))
 
 

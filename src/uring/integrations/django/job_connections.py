@@ -1,4 +1,4 @@
-"""Manages Django's database connections in the threads that run jobs, partitions and leaders."""
+"""Manages Django's database connections in the threads where uring runs the project's code."""
 
 from __future__ import annotations
 

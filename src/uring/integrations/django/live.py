@@ -34,7 +34,7 @@ def live_settings(prefix: str) -> Settings[Any]:
     """Return a self-updating, read-only mapping of the keys under ``prefix``.
 
     The values are decoded from JSON.  The mapping connects on its first read, so you can create it
-    at import time.  That read raises Unavailable if no node responds.  See also
+    at import time.  The first read raises Unavailable if no node responds.  See also
     :meth:`uring.client.sync.Client.settings`.
     """
     return cast("Settings[Any]", present(_Core(prefix)))

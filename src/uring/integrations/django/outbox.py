@@ -51,9 +51,9 @@ def start_relay() -> None:
 def change_timers(
     timers: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
 ) -> T | None:
-    """Write timer changes to the outbox as ``rows`` if a transaction is open.
+    """Write ``rows`` to the outbox if a transaction is open, or else call ``change()``.
 
-    Outside a transaction, call ``change()`` to apply them directly, and return its result.
+    ``change`` applies the same timer changes directly, and its result is returned.
     """
     if using is not None:
         check_alias(using)

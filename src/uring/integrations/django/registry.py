@@ -39,11 +39,9 @@ class Job:
 
     @property
     def title(self) -> str:
-        """A description of the job, for use in log and error messages."""
         raise NotImplementedError
 
     def check(self) -> None:
-        """Raise ValueError, TypeError or ImproperlyConfigured if the job cannot start."""
         function = self.function
         if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
             raise TypeError("a job must be an ordinary function, without `async def` or `yield`")
@@ -61,8 +59,8 @@ class Job:
     def call(self, run: Run, is_local: bool = False) -> Any:
         """Call the job's function with ``run``, and return its result.
 
-        An ``atomic`` job is skipped if another attempt has already committed.  ``is_local`` marks a
-        test's run, which does not exist in any cluster.
+        An ``atomic`` job is skipped if another attempt has already committed.  Pass
+        ``is_local=True`` for a run that a test has created without a cluster.
         """
         with aware_times_in_queries():
             return self._call_once(run, is_local) if self.atomic else self.function(run)

@@ -33,8 +33,8 @@ class UringMixin(_Base):
     """A TestCase mixin that gives each test an empty node in place of the real cluster.
 
     The node is available as ``self.uring_node``.  List the mixin before ``TestCase`` in your base
-    classes.  ``setUpTestData`` runs against a separate node, so tests do not see what it stores in
-    uring.
+    classes.  ``setUpTestData`` runs against a separate node, so anything that it stores in uring is
+    invisible to the tests.
     """
 
     uring_node: UringNode
@@ -82,8 +82,8 @@ def run_job(
     Any exception from the job propagates to the caller.
 
     :param function: A function decorated with ``@schedule`` or registered as a timer handler.
-    :param timer: For a timer handler, the name of the timer.  The timer is left unchanged.  Raises
-        NotFound if the timer does not exist, unless you pass ``data``.
+    :param timer: For a timer handler, the name of the timer to run.  The stored timer is not
+        modified.  If it does not exist and you pass no ``data``, NotFound is raised.
     :param data: The value for ``run.data``.  Defaults to the timer's stored data.
     :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
         attempts of the same run.

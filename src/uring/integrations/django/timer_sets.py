@@ -82,14 +82,14 @@ class TimerSet:
         return change_timers(timers.name, self.using, rows, partial(timers.cancel, name))
 
     def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now if its run has failed, and return whether it was retried.
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried.
 
         The retry does not wait for the current transaction to commit.
         """
         return self._timers.retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names start with ``prefix``, and return how many."""
+        """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return self._timers.retry_failed(prefix)
 
     def history(self, name: str) -> list[PastRun]:
@@ -158,7 +158,7 @@ def timers(
 ) -> TimerSet:
     """Return the :class:`TimerSet` called ``name``, whose changes commit with your transactions.
 
-    :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+    :param ttl: If a worker's machine fails, other workers retry its jobs after this many seconds.
     :param using: The alias of the database whose transactions the changes commit with.  Defaults to
         whichever database has an open transaction.
     :param keep: How long to keep a history of attempts and cancellations, in seconds or as a

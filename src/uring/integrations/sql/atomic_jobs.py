@@ -25,7 +25,7 @@ from uring.recipes.schedules.keys import STATE
 from uring.recipes.timers import Keys
 
 ROW_SECONDS = 2.0
-"""How often a run checks that it is still held while it waits for its row lock."""
+"""How often a job that is waiting for a row lock checks that it still holds its run."""
 
 
 class UnfinishedHooks(GiveUp):
@@ -41,7 +41,7 @@ class Run(Holder, Protocol):
 
 @frozen
 class AtomicJob:
-    """One attempt of an atomic job.  ``is_local`` marks a test run that exists in no cluster."""
+    """One attempt of an atomic job.  ``is_local`` is True for a test run without a cluster."""
 
     backend: Backend
     connection: Connection

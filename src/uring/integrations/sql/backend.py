@@ -56,7 +56,7 @@ class Connection(ABC):
         """Return the database driver's own connection object, connecting first if necessary."""
 
     def has_required_hooks(self) -> bool:
-        """Return whether any pending commit hook would fail the job by raising an exception."""
+        """Return whether there is a pending commit hook whose failure would fail the job."""
         return False
 
 
@@ -114,7 +114,7 @@ def driver_codes(error: BaseException | None) -> list[str]:
 
 
 def sql_list(name: str, values: Iterable[object]) -> tuple[str, dict[str, Any]]:
-    """Return a parenthesized placeholder list for ``IN`` or ``VALUES``, and their parameters."""
+    """Return SQL placeholders such as ``(:a0, :a1)`` for ``values``, and the parameters to bind."""
     parameters = {f"{name}{index}": value for index, value in enumerate(values)}
     return f"({', '.join(f':{each}' for each in parameters) or 'NULL'})", parameters
 

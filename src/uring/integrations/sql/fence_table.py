@@ -1,9 +1,9 @@
-"""The logic of the fence table, which stores locks' fencing tokens and committed runs.
+"""The fence table, which stores the fencing token of each lock, and a row for each committed run.
 
-A row can prove only that a token is at least as new as the last committed one.  That proof is
-missing if the row was deleted, or if it holds a token from a previous cluster.  In that case, uring
-locks the row and asks the cluster.  As a result, deleting rows never lets a previous holder in, and
-switching to a new cluster does not require resetting the table.
+Normally, a lock's row shows that the holder's token is at least as new as the last committed one.
+The row cannot show this if it was deleted, or if its token came from a previous cluster.  uring
+then locks the row, and asks the cluster whether the lock is still held.  It is therefore safe to
+delete rows, and to switch to a new cluster without resetting the table.
 """
 
 from __future__ import annotations
@@ -32,9 +32,11 @@ from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 
 LOCK, RUN = "lock", "run"
 HOOKS = "hook"
-"""The kind of a run's row while its ``on_commit`` hooks are pending.  Its digest is unchanged."""
+"""The ``kind`` of a row whose run has committed but has not finished its ``on_commit`` hooks.  The
+row keeps the same digest when its kind changes.
+"""
 DELETED_AT_ONCE = 100
-"""How many old rows of the same kind each insert deletes, so that no cleanup job is needed."""
+"""Each insert also deletes up to this many old rows of its kind, so no cleanup job is needed."""
 CLEAN_UP_SECONDS = 0.05
 """How long cleanup waits for an old row that another transaction has locked."""
 _IS_RUN = "WHERE digest = :digest AND run = :run"
@@ -86,13 +88,11 @@ async def look(backend: Backend, key: str) -> Item | None:
 
 @frozen
 class Fences:
-    """Reads and writes the fence table in the current transaction of ``connection``."""
-
     backend: Backend
     connection: Connection
 
     def check_token(self, lock: Holder) -> None:
-        """Lock the row for ``lock`` and store its token, or raise LockLost if it is stale."""
+        """Lock the fence row and store ``lock``'s token, or raise LockLost if it is outdated."""
         is_proven = self.connection.update(
             f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day()} "
             "WHERE digest = :digest AND run = '' AND token <= :token",

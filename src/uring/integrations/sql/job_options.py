@@ -21,14 +21,10 @@ class _RetryOptions(TypedDict, total=False):
 
 
 class HandlerOptions(_RetryOptions, total=False):
-    """The keyword arguments of :meth:`uring.client.Timers.start`."""
-
     concurrency: int
 
 
 class ScheduleOptions(_RetryOptions, total=False):
-    """The keyword arguments of :meth:`uring.client.Client.schedule`."""
-
     every: float | timedelta
     zone: str | ZoneInfo
     missed: Literal["all", "last", "none"]
@@ -36,7 +32,6 @@ class ScheduleOptions(_RetryOptions, total=False):
 
 
 def check_handler_options(given: HandlerOptions) -> None:
-    """Validate a timer handler's options without starting it, or raise ValueError or TypeError."""
     if unknown := given.keys() - HandlerOptions.__annotations__.keys():
         raise TypeError(f"handler() got an unexpected keyword argument {min(unknown)!r}")
     check_number("concurrency", given.get("concurrency", 1), 1, CONCURRENCY_MAX)

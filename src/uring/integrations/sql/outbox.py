@@ -32,7 +32,9 @@ T = TypeVar("T")
 ANSWER_SECONDS = 0.3
 """How long a commit waits for the cluster before leaving its rows to the background relay."""
 BUSY_SECONDS = 0.1
-"""How long a commit waits for SQLite's write lock, which the new timer's own job may be holding."""
+"""How long to wait for SQLite's write lock after a commit.  The job of the timer that was just set
+may already be holding that lock.
+"""
 _POLL_SECONDS = 0.05
 
 
@@ -49,7 +51,7 @@ class Outbox:
         return write_rows(connection, self.backend.prefix, rows)
 
     def after_commit(self, digests: Collection[str]) -> None:
-        """Relay a committed transaction's rows, without raising errors or waiting for long."""
+        """Relay a committed transaction's rows.  This waits only briefly, and never raises."""
         backend, sweeper = self.backend, None
         try:
             sweeper = backend.wait(Sweeper.of(backend))
@@ -129,7 +131,7 @@ class Outbox:
         self.flush(self._table.digests())
 
     def supersede(self, timers: str, digests: Collection[str]) -> None:
-        """Ensure that no older outbox row can undo the caller's upcoming direct change."""
+        """Ensure that no older outbox row can undo a change that is about to bypass the outbox."""
         self.flush(digests)
         if digests:
             self._ask(lambda calls: refuse_older_relays(Keys(timers), digests, calls))
@@ -141,7 +143,7 @@ class Outbox:
         return self._table.backlog()
 
     async def start_relay(self) -> None:
-        """Relay leftover rows in the background, until :meth:`stop_relay` or ``client.close()``."""
+        """Start relaying leftover rows.  Runs until :meth:`stop_relay` or ``client.close()``."""
         await (await Sweeper.of(self.backend)).start(permanent=True)
 
     async def stop_relay(self) -> None:

@@ -2,8 +2,8 @@
 
 Each timer maps to one of its set's 64 fence keys.  A relay reads the fence key first, and the
 outbox row second.  It then applies the change only if the fence key is unchanged, and writes that
-key in the same transaction.  If two relays race, the one with the newer row either commits last, or
-causes the other to be rejected and to reread the row.
+key in the same transaction.  If a relay with a newer row commits first, the slower relay is
+therefore rejected, and has to reread the row.
 
 The timer's own key cannot serve as the fence, because it is deleted when the timer finishes or is
 cancelled.  No database lock is held during requests to the cluster.
@@ -45,7 +45,7 @@ def fence_key(keys: Keys, digest: str) -> str:
 
 
 async def read_fences(keys: Keys, fences: Collection[str], calls: KeyCalls) -> dict[str, Any]:
-    """Read ``fences``, and return a comparison for each that holds while the key is unchanged."""
+    """Read the keys in ``fences``, and return conditions that hold while they are unchanged."""
     if len(fences) == 1:
         items = [item for key in fences if (item := await calls.look(key))]
     else:
@@ -55,7 +55,7 @@ async def read_fences(keys: Keys, fences: Collection[str], calls: KeyCalls) -> d
 
 
 async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCalls) -> None:
-    """Invalidate any in-flight relays for these timers by writing to their fence keys.
+    """Write to these timers' fence keys, so that any relay still in progress is rejected.
 
     Call this before changing a timer directly, without the outbox.
     """

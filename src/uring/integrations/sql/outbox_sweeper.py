@@ -49,7 +49,7 @@ class Sweeper:
         return sweepers.get(backend) or sweepers.setdefault(backend, cls(backend))
 
     async def start(self, *, permanent: bool = False) -> None:
-        """Start relaying until the existing rows are gone, or indefinitely if ``permanent``."""
+        """Start relaying rows.  Unless ``permanent`` is True, stop once none are left."""
         self._is_permanent, self._is_wanted = self._is_permanent or permanent, True
         if not self._is_running:
             self._is_running = True

@@ -30,7 +30,9 @@ from uring.recipes.timers import Record
 
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3
-"""How long other relays skip a claimed row.  This avoids duplicate runs; fences ensure ordering."""
+"""How long other relays skip a row that one relay has claimed.  Claims only avoid duplicate work;
+the fence keys are what keeps changes in order.
+"""
 GRACE_SECONDS = 1
 """How long background relays skip a new row, so that the committing process can relay it first."""
 _INSERTED_ROWS = 100
@@ -71,10 +73,12 @@ class Row(NamedTuple):
     """The encoded timer, or None for a cancellation."""
     replaces: bool
     keep: int | None
-    """The timer set's ``keep`` option, stored here for relays in other programs."""
+    """The timer set's ``keep`` option, stored so that a relay in another program can apply it."""
     called: int
     committed: int | None
-    """The commit time, from which ``after=`` counts.  It is set once, and fixes ``run.id``."""
+    """The commit time, from which the timer's ``after`` delay is measured.  It is set only once,
+    because ``run.id`` depends on it.
+    """
 
     def as_change(self) -> TimerChange | None:
         """Return the row as a TimerChange, or None if this release cannot decode its record."""
@@ -188,7 +192,7 @@ class OutboxTable:
         return Backlog(size, max(0, age or 0) / 1000)
 
     def claim(self, digests: Collection[str], now: int, *, force: bool = False) -> list[Claim]:
-        """Claim these rows, and record ``now`` as their commit time if none is stored yet.
+        """Claim the rows with these ``digests``, and set any missing commit time to ``now``.
 
         Rows that another relay has claimed are skipped unless ``force`` is True.
         """

@@ -1,4 +1,4 @@
-"""Detects when a committed transaction has cancelled or replaced a running atomic job's timer."""
+"""Detects that a timer was cancelled or replaced while its job was running in a transaction."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class RunningTimer:
             raise Superseded
 
     def before_own_changes(self, rows: Collection[Row]) -> None:
-        """Note the job's changes to its own timer, so that they do not count as superseding it."""
+        """Record the job's changes to its own timer, so that they do not raise Superseded."""
         if own := {row.change_id for row in rows if row.digest == self.digest}:
             self._is_superseded = self._is_superseded or self._supersedes(self._row())
             self._own_changes |= own

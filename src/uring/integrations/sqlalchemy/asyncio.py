@@ -67,7 +67,8 @@ class AsyncDatabase:
     ) -> AsyncTimerSet:
         """Return the :class:`AsyncTimerSet` called ``name``, whose changes commit with a session.
 
-        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param ttl: If a worker's machine fails, other workers retry its jobs after this many
+            seconds.
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
         """
@@ -160,8 +161,8 @@ class AsyncDatabase:
         """Call a job immediately, as the worker would, and return its result.  Intended for tests.
 
         :param function: A function registered with :meth:`schedule` or as a timer handler.
-        :param timer: For a timer handler, the name of the timer.  The timer is left unchanged.
-            Raises NotFound if the timer does not exist, unless you pass ``data``.
+        :param timer: For a timer handler, the name of the timer to run.  The stored timer is not
+            modified.  If it does not exist and you pass no ``data``, NotFound is raised.
         :param data: The value for ``run.data``.  Defaults to the timer's stored data.
         :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
             attempts of the same run.
@@ -190,9 +191,10 @@ class AsyncTimerSet:
     async def set(
         self, session: AsyncSession | None, name: str, **options: Unpack[TimerArguments]
     ) -> None:
-        """Create or replace the timer ``name`` when ``session`` commits, or now if it is None.
+        """Create or replace the timer ``name`` when ``session`` commits.
 
-        Takes the same options as :meth:`uring.client.Timers.set`, such as ``after`` and ``data``.
+        If ``session`` is None, the timer is set immediately.  Takes the same options as
+        :meth:`uring.client.Timers.set`, such as ``after`` and ``data``.
         """
         await greenlet_spawn(self._core.set, self._make_timers(), session, name, options)
 
@@ -203,7 +205,7 @@ class AsyncTimerSet:
         *,
         replace: bool = True,
     ) -> None:
-        """Set many timers when ``session`` commits, or now if it is None.
+        """Set many timers when ``session`` commits, or immediately if ``session`` is None.
 
         ``timers`` maps each timer's name to its options for :meth:`set`.  With ``replace=False``,
         existing timers are left unchanged.
@@ -211,9 +213,10 @@ class AsyncTimerSet:
         await greenlet_spawn(self._core.set_many, self._make_timers(), session, timers, replace)
 
     async def cancel(self, session: AsyncSession | None, name: str) -> None:
-        """Delete the timer ``name`` when ``session`` commits, or now if the session is None.
+        """Delete the timer ``name`` when ``session`` commits.
 
-        Cancelling a timer that does not exist is not an error.
+        If ``session`` is None, the timer is deleted immediately.  Cancelling a timer that does not
+        exist is not an error.
         """
         await greenlet_spawn(self._core.cancel, self._make_timers(), session, name)
 
@@ -240,11 +243,11 @@ class AsyncTimerSet:
         return await self._make_timers().list(prefix, limit=limit)
 
     async def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now if its run has failed, and return whether it was retried."""
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried."""
         return await self._make_timers().retry(name)
 
     async def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names start with ``prefix``, and return how many."""
+        """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return await self._make_timers().retry_failed(prefix)
 
     def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:

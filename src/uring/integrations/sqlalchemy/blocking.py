@@ -66,7 +66,8 @@ class Database:
     ) -> TimerSet:
         """Return the :class:`TimerSet` called ``name``, whose changes commit with a session.
 
-        :param ttl: If this machine fails, its runs are retried elsewhere after this many seconds.
+        :param ttl: If a worker's machine fails, other workers retry its jobs after this many
+            seconds.
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
         """
@@ -151,8 +152,8 @@ class Database:
         """Call a job immediately, as the worker would, and return its result.  Intended for tests.
 
         :param function: A function registered with :meth:`schedule` or as a timer handler.
-        :param timer: For a timer handler, the name of the timer.  The timer is left unchanged.
-            Raises NotFound if the timer does not exist, unless you pass ``data``.
+        :param timer: For a timer handler, the name of the timer to run.  The stored timer is not
+            modified.  If it does not exist and you pass no ``data``, NotFound is raised.
         :param data: The value for ``run.data``.  Defaults to the timer's stored data.
         :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
             attempts of the same run.
@@ -179,17 +180,17 @@ class TimerSet:
         self.name = make_timers().name
 
     def set(self, session: Session | None, name: str, **options: Unpack[TimerArguments]) -> None:
-        """Create or replace the timer ``name`` when ``session`` commits, or now if it is None.
+        """Create or replace the timer ``name`` when ``session`` commits.
 
-        Takes the same options as :meth:`uring.client.sync.Timers.set`, such as ``after`` and
-        ``data``.
+        If ``session`` is None, the timer is set immediately.  Takes the same options as
+        :meth:`uring.client.sync.Timers.set`, such as ``after`` and ``data``.
         """
         self._core.set(self._make_timers(), session, name, options)
 
     def set_many(
         self, session: Session | None, timers: Mapping[str, TimerArguments], *, replace: bool = True
     ) -> None:
-        """Set many timers when ``session`` commits, or now if it is None.
+        """Set many timers when ``session`` commits, or immediately if ``session`` is None.
 
         ``timers`` maps each timer's name to its options for :meth:`set`.  With ``replace=False``,
         existing timers are left unchanged.
@@ -197,9 +198,10 @@ class TimerSet:
         self._core.set_many(self._make_timers(), session, timers, replace)
 
     def cancel(self, session: Session | None, name: str) -> None:
-        """Delete the timer ``name`` when ``session`` commits, or now if the session is None.
+        """Delete the timer ``name`` when ``session`` commits.
 
-        Cancelling a timer that does not exist is not an error.
+        If ``session`` is None, the timer is deleted immediately.  Cancelling a timer that does not
+        exist is not an error.
         """
         self._core.cancel(self._make_timers(), session, name)
 
@@ -226,11 +228,11 @@ class TimerSet:
         return self._make_timers().list(prefix, limit=limit)
 
     def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now if its run has failed, and return whether it was retried."""
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried."""
         return self._make_timers().retry(name)
 
     def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names start with ``prefix``, and return how many."""
+        """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return self._make_timers().retry_failed(prefix)
 
     def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:

@@ -24,7 +24,7 @@ class CommitHooks:
 
     @classmethod
     def add(cls, session: Session, key: Hashable, hook: Callable[[], object]) -> Any:
-        """Register ``hook`` under ``key`` unless that key is taken, and return the key's hook."""
+        """Register ``hook`` unless ``key`` already has one, and return the registered hook."""
         hooks = session.info.get(cls) or session.info.setdefault(cls, cls(session))
         hooks._connection = session.connection()
         return hooks._hooks.setdefault(key, hook)

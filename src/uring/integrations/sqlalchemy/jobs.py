@@ -37,7 +37,6 @@ class Job:
     function: Callable[[Any, Any], Any]
     is_handler: bool
     make_service: Callable[[], Any]
-    """A factory that returns a new Schedule or Timers object for this job."""
     start_options: HandlerOptions
 
 

@@ -9,8 +9,6 @@ from uring.runtime.base import Condition
 
 
 class Worker:
-    """Runs a database's jobs and relays its outbox, in the client's event loop."""
-
     def __init__(self, jobs: Jobs) -> None:
         self._jobs, self._backend, self._outbox = jobs, jobs.core.backend, jobs.core.outbox
         self._runtime = self._backend.context.runtime

@@ -69,7 +69,9 @@ class ScheduleClaim:
         also: Callable[[Item], Operations],
         needs_lease: bool = False,
     ) -> None:
-        """Release the claim, and apply ``change`` to the state unless another attempt has started.
+        """Release the claim, and update the schedule's state with the function ``change``.
+
+        The state is left alone if another attempt has started.
 
         ``also`` receives the stored state's Item, and returns further operations for the same
         transaction.

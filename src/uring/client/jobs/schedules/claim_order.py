@@ -17,7 +17,7 @@ from uring.recipes.schedules.state import Offer, WorkerInfo
 TURN_SECONDS = 1.0
 """How long each process has to start a run before the next process tries too."""
 STAND_INS_MAX = 20
-"""How many times per ``TURN_SECONDS`` a process may step in for other processes."""
+"""The maximum number of overdue runs that a process takes over per ``TURN_SECONDS``."""
 STAND_IN_WAIT_MAX = 10.0
 
 
@@ -30,10 +30,10 @@ class Order(NamedTuple):
     newest: str
     """The digest of the newest timetable, which is the one in effect."""
     since: int
-    """The time at which the schedule was first offered by a process that is still running."""
+    """The earliest time at which one of the running processes offered to run the schedule."""
 
     def is_more_urgent(self, before: Order | None) -> bool:
-        """Return whether this order may require acting sooner than the order ``before`` did."""
+        """Return whether this process may have to act sooner than under the previous order."""
         return before is None or self.rank < before.rank or self.newest != before.newest
 
 
@@ -46,16 +46,17 @@ class Ranking:
         self._stand_ins, self._stand_ins_until = 0, 0.0
 
     def read(self, key: str, item: Item | None) -> None:
-        """Update the offers of the process whose worker key is ``key``."""
+        """Record which schedules a process offers to run, given its worker ``key`` and ``item``."""
         self._orders.clear()
         self._offers.pop(key, None)
         if item is not None:
             self._offers[key] = WorkerInfo.decode(item.value).schedules
 
     def order(self, name: str, own: str) -> Order | None:
-        """Return the position of the process ``own`` for a schedule, or None if it has no offer.
+        """Return where the process ``own`` ranks among those that offer the schedule ``name``.
 
-        Processes with the newest timetable come first.  Ties are broken by rendezvous hashing.
+        Returns None if that process does not offer the schedule.  Processes with the newest
+        timetable come first.  Ties are broken by rendezvous hashing.
         """
         if name not in self._offers.get(own, ()):
             return None

@@ -15,7 +15,6 @@ from uring.recipes.schedules.state import State, encode, past_attempts
 
 
 async def history(calls: KeyCalls, name: str) -> list[PastRun]:
-    """Return the most recent finished attempts, newest first, or raise NotFound."""
     reads = [get_op(key) for key in (STATE + name, *history_keys(name))]
     stored, *items = (await calls.txn(then=reads, repeatable=True)).results
     state = State.decode(_existing(name, stored).value)
@@ -37,12 +36,10 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
 
 
 async def pause(calls: KeyCalls, name: str) -> None:
-    """Stop the schedule from starting new runs, or raise NotFound if it does not exist."""
     await _change(calls, name, State.pause)
 
 
 async def resume(calls: KeyCalls, name: str, now: int) -> None:
-    """Resume the schedule at its first due time after ``now``, or raise NotFound."""
     await _change(calls, name, lambda state: state.resume(now))
 
 
@@ -52,10 +49,6 @@ async def trigger(calls: KeyCalls, name: str, now: int) -> None:
 
 
 async def remove(calls: KeyCalls, name: str) -> None:
-    """Delete the schedule's state and history.
-
-    Raises NotFound if the schedule does not exist, or Conflict if a run is in progress.
-    """
     deletes = [delete_op(key) for key in all_keys(name)]
     done = await calls.txn([compare(RUN + name, "created", 0)], deletes)
     if not done.succeeded:

@@ -35,7 +35,8 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 WATCH_SECONDS = 1.0
-"""How long to wait for the watch to catch up.
+"""How long to wait for the watch to report a change.  Waiting only saves requests.  It is safe to
+continue with outdated data, because each transaction checks the revisions that it relies on.
 
 Giving up is safe, because transactions compare revisions.  Waiting merely saves requests.
 """
@@ -57,10 +58,10 @@ class Stored(NamedTuple):
 
 
 class ExternalSchedules(ScheduleSession):
-    """The externally timed schedules that this process runs.
+    """The schedules that this process runs on behalf of another scheduler, such as Celery beat.
 
     External schedules under ``prefix`` are removed once no process offers to run them.  If the
-    lease is lost, the current run cannot be stopped, and another process retries it.
+    lease is lost, another process retries the current run, even though this process cannot stop it.
     """
 
     def __init__(self, context: Context, prefix: str, ttl: float) -> None:
@@ -86,8 +87,8 @@ class ExternalSchedules(ScheduleSession):
         """Return the names of the schedules for which this process has the newest timetable.
 
         The list is empty while the cluster is unreachable.  It is also empty while the local clock
-        is wrong, because the external scheduler computes due times from that clock.  Permanent
-        errors are raised.
+        is wrong, because the external scheduler computes due times from that clock.  If the session
+        has failed permanently, this method raises its error.
         """
         if self.error is not None:
             raise self.error
@@ -104,7 +105,7 @@ class ExternalSchedules(ScheduleSession):
     # -- changes, which have no effect if another process was faster -----------------------------
 
     async def create(self, name: str, stored: Stored, state: State) -> None:
-        """Create the schedule with ``state``, or with its old state if it was recently removed."""
+        """Create the schedule with ``state``, or restore its old state if it was just removed."""
         with _transient_errors_ignored():
             removed = State.of(await self.calls.get(REMOVED + name, detail=True))
             await self.change(name, stored, removed or state, [delete_op(REMOVED + name)])
@@ -117,7 +118,7 @@ class ExternalSchedules(ScheduleSession):
     async def claim(
         self, name: str, stored: Stored, state: State, new: Attempt
     ) -> ScheduleClaim | None:
-        """Claim the attempt ``new``, and return the claim, or None if it could not be acquired."""
+        """Claim the attempt ``new``, and return the ScheduleClaim, or None on failure."""
         if self.lease is None:
             return None
         begun = evolve(state, current=new, count=state.count + 1)
@@ -132,7 +133,7 @@ class ExternalSchedules(ScheduleSession):
     async def record(
         self, name: str, claim: ScheduleClaim, ended: Attempt, is_retried: bool
     ) -> None:
-        """Record the attempt's outcome, unless another attempt has started.
+        """Record how an attempt ended, unless another attempt has started since.
 
         If ``is_retried`` is True, the run stays pending.
         """

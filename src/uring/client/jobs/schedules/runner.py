@@ -42,8 +42,8 @@ if TYPE_CHECKING:
 FEW_SCHEDULES, EARLY_MS = 200, 4000
 """A client with more than ``FEW_SCHEDULES`` schedules claims each run ``EARLY_MS`` in advance.
 
-Many runs are due on the minute, and every process has to read all the others' claims.  Claiming at
-the due time would therefore delay the jobs.
+Otherwise, jobs would start late, because many runs are due at the same moment and every process has
+to read the claims of all other processes.
 """
 
 
@@ -75,7 +75,7 @@ class Runner:
         self._changed.notify()
 
     async def serve(self) -> None:
-        """Claim and execute the schedule's runs until the job is asked to stop."""
+        """Claim and execute the schedule's runs until this worker is asked to stop."""
         worker = self._worker
         try:
             while not self._job.is_stopping:

@@ -64,11 +64,14 @@ class Schedule(Service):
     # -- running ---------------------------------------------------------------------------------
 
     async def run(self, job: Callable[[Run], Awaitable[Any]]) -> None:
-        """Call ``job(run)`` for each run that this process claims, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each run of the schedule that this process claims.
 
-        SIGTERM and :meth:`stop` let a running job finish.  Cancellation or Ctrl-C tells the job to
-        stop, and another process retries the run.  While no node is reachable, the client keeps
-        trying to reconnect.  Raises ValueError if the schedule has neither ``cron`` nor ``every``.
+        Runs until SIGTERM or :meth:`stop`, and then waits for a running job to finish.  If this
+        call is cancelled or you press Ctrl-C, the job is interrupted instead, and another process
+        retries it.
+
+        While no node is reachable, the client keeps trying to reconnect.  Raises ValueError if the
+        schedule has neither ``cron`` nor ``every``.
         """
         await self._run(partial(self._begin, job))
 

@@ -100,7 +100,6 @@ class ScheduleWorker(ScheduleSession):
 
     @property
     def count(self) -> int:
-        """The number of schedules."""
         return len(self._participants)
 
     def offer(self, participant: Participant, is_offered: bool) -> None:
@@ -119,7 +118,7 @@ class ScheduleWorker(ScheduleSession):
             await self.close()
 
     def is_needed(self, name: str) -> bool:
-        """Return whether this process is registered and no other process offers the schedule."""
+        """Return whether this process is registered, and no other process can run the schedule."""
         return self.key in self.keys and not self.ranking.is_offered_by_others(name, self.key)
 
     def _all(self) -> list[Participant]:

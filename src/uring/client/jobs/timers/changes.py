@@ -27,9 +27,13 @@ from uring.runtime.base import Task
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
 OPERATIONS_MAX = 124
-"""The maximum operations per transaction, leaving room for the idempotency marker on etcd."""
+"""The maximum number of operations per transaction.  It leaves room for the operation that detects
+duplicate requests on etcd.
+"""
 BULK_BATCH, BULK_WINDOW = OPERATIONS_MAX // 2, 8
-"""For bulk changes: the number of new timers per transaction, and of concurrent transactions."""
+"""How many new timers a bulk change puts in one transaction, and how many transactions it sends
+concurrently.
+"""
 
 
 def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
@@ -55,7 +59,7 @@ class TimerChange:
         return self.record is None
 
     def overwrites(self, old: Record | None) -> bool:
-        """Return whether this change has the same result whatever state ``old`` is in."""
+        """Return whether this change replaces the timer ``old``, whatever state its run is in."""
         new = self.record
         if old is None or new is None:
             return True
@@ -79,8 +83,6 @@ class TimerChange:
 
 @frozen
 class TimerRetry(TimerChange):
-    """A request to retry a timer's failed run at the time ``now``."""
-
     now: int = 0
 
     @property
@@ -111,8 +113,8 @@ async def change_timers(
     The timeout restarts whenever a change succeeds.  If UringError is raised, some changes may
     already have been applied.
 
-    With ``expects_new``, the first attempt omits the reads that are needed only after a conflict,
-    which makes the request a third smaller.
+    If ``expects_new`` is True, the first attempt does not read back the timers that already exist.
+    That makes the request a third smaller.
     """
     now = now_ms(calls._transport._runtime)
     pending = [_Pending(keys, each, now) for each in changes]

@@ -24,12 +24,14 @@ if TYPE_CHECKING:
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""
 STAND_IN_MS, STAND_IN_SPREAD_MS = 100, 300
-"""How long other workers leave a timer to its preferred worker, and the spread of their delays."""
+"""How long a worker waits before claiming a timer that belongs to another worker's share.  Each
+worker adds a delay of up to ``STAND_IN_SPREAD_MS``, so that they do not all try at once.
+"""
 STEP_BACK_MS_MAX = 2000
 
 
 class Due(NamedTuple):
-    """An entry in the index of due times.  This worker tries to claim it from the time ``turn``."""
+    """An entry in the index of due times.  ``turn`` is when this worker may try to claim it."""
 
     turn: int
     key: str
@@ -87,7 +89,8 @@ class DueQueue:
     def share(self, rank: int, workers: int, seed: int) -> None:
         """Split the timers into ``workers`` shares, and make this worker prefer share ``rank``.
 
-        Shares only reduce conflicts; a transaction decides which worker actually gets a timer.
+        The shares only make conflicts between workers less likely.  Any worker can still claim any
+        timer.
         """
         self._rank, self._workers, self._seed = rank, workers, seed
         self._reorder()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 BATCH = 60
-"""How many timers' histories one transaction deletes."""
+"""The number of timers whose history is deleted in one transaction."""
 
 
 async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:

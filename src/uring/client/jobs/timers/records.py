@@ -19,8 +19,6 @@ from uring.recipes.timers import Record
 
 
 class TimerArguments(TypedDict, total=False):
-    """The arguments of ``Timers.set``."""
-
     after: float | timedelta | None
     at: datetime | None
     cron: str | None

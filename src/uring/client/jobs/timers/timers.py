@@ -94,8 +94,8 @@ class Timers(Service):
         :param cron: Fire repeatedly according to this cron expression.
         :param every: Fire repeatedly at this interval, in seconds or as a timedelta.
         :param zone: The time zone in which ``cron`` is evaluated.
-        :param missed: Which missed runs of a recurring timer to make up after downtime: "all", or
-            only the "last".
+        :param missed: What a recurring timer does about runs that were missed during downtime.
+            "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
         :param replace: If False, an existing timer is returned unchanged.
         """
@@ -136,14 +136,15 @@ class Timers(Service):
         return (await self._change(TimerChange(_check_name(name), None))).existed
 
     async def retry(self, name: str) -> bool:
-        """Retry the timer ``name`` now if its run has failed, and return whether it was retried.
+        """Retry the timer ``name`` now if it has failed, and return whether it was retried.
 
-        The run keeps its ``due`` and ``id``.  If it had used up its retries, it gets them all back.
+        The run keeps its ``due`` and ``id``.  If the run had used up its retries, its retry count
+        is reset.
         """
         return await self._retry([_check_name(name)]) > 0
 
     async def retry_failed(self, prefix: str = "") -> int:
-        """Retry all failed timers whose names start with ``prefix``, and return how many."""
+        """Retry all failed timers whose names start with ``prefix``, and return their count."""
         index, cursor, count = self._keys.failed, None, 0
         while True:
             page = await self._context.calls.page(
@@ -206,10 +207,11 @@ class Timers(Service):
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> None:
-        """Call ``job(run)`` for each timer this process claims, until SIGTERM or :meth:`stop`.
+        """Call ``job(run)`` for each due timer that this process claims.
 
-        SIGTERM and :meth:`stop` let running jobs finish.  Cancellation or Ctrl-C tells the jobs to
-        stop, and other processes retry them.
+        Runs until SIGTERM or :meth:`stop`, and then waits for the running jobs to finish.  If this
+        call is cancelled or you press Ctrl-C, the jobs are interrupted instead, and other processes
+        retry them.
 
         :param concurrency: The maximum number of jobs that this process runs at a time.
         :param retries: How many times to retry a run whose job raises an exception.
@@ -307,7 +309,6 @@ class Timers(Service):
 
 
 def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange:
-    """Validate the arguments of ``Timers.set``, and return the corresponding TimerChange."""
     defaults = Timers.set.__kwdefaults__ or {}
     if unknown := arguments.keys() - defaults.keys():
         raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
@@ -319,7 +320,6 @@ def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> Timer
 def prepare_changes(
     now: float, timers: Mapping[str, Mapping[str, Any]], replace: bool
 ) -> Iterator[TimerChange]:
-    """Validate the arguments of ``Timers.set_many``, and yield a TimerChange for each timer."""
     if not isinstance(timers, Mapping):
         raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
     for name, arguments in list(timers.items()):

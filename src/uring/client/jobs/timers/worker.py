@@ -69,7 +69,7 @@ class TimerWorker(JobSession):
         self._has_history = False
 
     async def serve(self, keep: int | None) -> None:
-        """Claim and run due timers until the job is asked to stop."""
+        """Claim and run due timers until this worker is asked to stop."""
         workers = FollowedKeys(self._context, self._keys.worker)
         tasks = self._queue.follow(), self._recover_orphans(), self._clean_history()
         self.open(self._follow(workers), self._follow_options(keep), *tasks)

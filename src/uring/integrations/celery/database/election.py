@@ -32,7 +32,7 @@ class Term:
     """A period during which this beat is the active one.
 
     During its term, the beat runs a heartbeat schedule whose job does nothing.  The command line,
-    dashboard and alerts use that schedule to show which beat is active, if any.
+    dashboard and alerts use that schedule to show which beat, if any, is active.
     """
 
     def __init__(
@@ -103,8 +103,8 @@ class Candidate:
     def supervise(self) -> float:
         """Resign if the active beat hangs, and return the seconds until the next check.
 
-        Raises any permanent error from the campaign.  While the work hangs, this call blocks too,
-        so liveness probes fail.
+        Raises any permanent error from the campaign.  If the ``work`` function hangs, this call
+        blocks too, which makes liveness probes fail.
         """
         if self._fatal is not None:
             raise self._fatal

@@ -30,7 +30,7 @@ CONNECTION_SECONDS = 5.0
 """The minimum time to keep a database connection open, because reconnecting delays tasks."""
 INSTALL_SECONDS = 0.5
 RELOAD_SECONDS = 0.05
-"""How long to wait before rereading a changed row, in case it comes from a lagging replica."""
+"""How long to wait before rereading a row that has changed, so that a replica can catch up."""
 REMEMBERED_MAX = 1000
 _OUTAGES = (db.OperationalError, db.InterfaceError)
 
@@ -85,7 +85,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
                 log.exception("beat: Cannot add %s to the database", name)
 
     def all_as_schedule(self) -> dict[str, RowEntry]:
-        """Return the enabled entries by name.  Unlike the base class, log and skip invalid rows."""
+        """Return the enabled entries by name, logging and skipping any invalid rows."""
         entries = {}
         for model in self.enabled_models():
             if self._term is not None and not self._term.continues():
