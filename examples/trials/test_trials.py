@@ -45,7 +45,7 @@ def test_service_is_not_ready_during_an_outage(web: TestClient, uring_node: Urin
         web.post("/tenants/acme/subscription")  # its relay notices the outage
         answer = web.get("/ready")
     assert answer.status_code == 503
-    assert "no node answers" in answer.json()["problems"][0]
+    assert "no node is responding" in answer.json()["problems"][0]
 
 
 def test_report_comes_at_the_chosen_time(web: TestClient, uring_node: UringNode) -> None:

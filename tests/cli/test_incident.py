@@ -99,7 +99,7 @@ class ReportTests(SynchronousTestCase):
         self.assertIn("shop, from 1970-01-01 00:01:40 to 1970-01-01 00:03:20 UTC", shown)
         self.assertIn("node 1: did not answer: connection refused", shown)
         self.assertIn("node 2: its clock, and so its log, is 3.0 s behind", shown)
-        self.assertIn("node 3: remembers nothing from before 00:02:30.0", shown)
+        self.assertIn("node 3: has no events from before 00:02:30.0", shown)
         self.assertIn("00:02:00.0  warn <script>", shown)
         self.assertIn("[node 2]", shown)
         self.assertNotIn("\x1b", shown)

@@ -143,7 +143,7 @@ class InitTests(SynchronousTestCase):
         self.init("a", "b")
         shutil.copy(first / "node-2" / "node.pem", self.folder / "node-2")
         before = self.contents()
-        self.assertIn("node-2/node.pem: it is no certificate of", self.init("--renew", code=6))
+        self.assertIn("node-2/node.pem: it was not issued by", self.init("--renew", code=6))
         self.assertEqual(self.contents(), before)
 
     def test_added_nodes_inherit_the_shared_names(self):

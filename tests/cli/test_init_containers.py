@@ -67,7 +67,7 @@ class UsageTests(FolderTestCase):
 
     def test_nothing_is_overwritten(self):
         self.init("--compose")
-        self.assertIn("nothing is overwritten", self.init(*KUBERNETES, code=FAILED))
+        self.assertIn("will not be overwritten", self.init(*KUBERNETES, code=FAILED))
 
 
 class ComposeTests(FolderTestCase):

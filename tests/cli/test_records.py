@@ -58,12 +58,12 @@ class RecordTests(SynchronousTestCase):
         """Each mistake is reported with its line and its cause."""
         for text, cause in {
             '{"key": "", "value": ""}': "the key is empty",
-            '{"key": 1, "value": ""}': "the key must be a text",
+            '{"key": 1, "value": ""}': "the key must be a quoted string",
             dumps({"key": "é" * 2049, "value": ""}): "the key is larger than the limit of 4 KiB",
             '{"Key": "a", "value": ""}': "the field 'key' is missing; rename 'Key'",
             '{"key": "a"}': "the field 'value' is missing",
-            '{"key": "a", "value": {"x": 1}}': "the value must be a text",
-            '{"key": "a", "value": null}': "the value must be a text",
+            '{"key": "a", "value": {"x": 1}}': "the value must be a quoted string",
+            '{"key": "a", "value": null}': "the value must be a quoted string",
             '{"key": "a", "value": {"base64": "a-b_"}}': "not valid base64",
             '{"key": "a", "value": "", "ttl": 0}': "the ttl must be from 1s to 30d",
             '{"key": "a", "value": "", "ttl": true}': "the ttl True is not a duration",
@@ -87,7 +87,7 @@ class RecordTests(SynchronousTestCase):
         warnings = []
         stream = io.BytesIO(GOOD.encode() + b'{"key": "a", "value": "", "TTL": 5}\n' * 3)
         self.assertEqual(len(list(read_records(stream, "f", warnings.append))), 4)
-        expected = "f, line 2: the field 'TTL' is unknown, and ignored; did you mean 'ttl'?"
+        expected = "f, line 2: the field 'TTL' is unknown and is ignored; did you mean 'ttl'?"
         self.assertEqual(warnings, [expected])
 
     def test_endless(self):

@@ -93,12 +93,12 @@ class SettingsFileTests(CommandTestCase):
         del os.environ["URING_ENDPOINTS"]
         for line, cause in {
             "endpoints = 8080": "is not an endpoint",
-            "endpoints = true": "write a text",
+            "endpoints = true": "must be a string",
             'endpoint = "a:1"': "did you mean 'endpoints'?",
-            "endpoints = a:1": "put a text in quotes",
+            "endpoints = a:1": "put strings in quotes",
             'timeout = "soon"': "is not a duration",
             'output = "xml"': "'xml'",
-            'token-file = "~/none"\nendpoints = "a:1"': "names no file",
+            'token-file = "~/none"\nendpoints = "a:1"': "is not a readable file",
         }.items():
             self.file.write_text(f"# settings\n{line}\n")
             output = self.uring("get", "k", code=2)
@@ -211,8 +211,8 @@ class TokenTests(CommandTestCase):
 
         self.patch(KeyCalls, "look", look)
         code = exit_codes.code_of(Unauthorized(""))
-        self.assertIn("only for its endpoints", self.uring("get", "k", "-e", "c:1", code=code))
-        self.assertNotIn("only for its endpoints", self.uring("get", "k", code=code))
+        self.assertIn("only to that file's", self.uring("get", "k", "-e", "c:1", code=code))
+        self.assertNotIn("only to that file's", self.uring("get", "k", code=code))
         self.assertIn("is empty", self.uring("get", "k", code=code, URING_TOKEN=""))
 
     def test_clusters_of_uring_up(self):
@@ -239,7 +239,7 @@ class VariableTests(CommandTestCase):
         """A misspelt variable gets a warning without its value, but that of an option does not."""
         output = self.uring("get", "k", URING_TOKN="hunter2", URING_GET_STALE="1")
         self.assertEqual(output.count("warning"), 1)
-        self.assertIn("'URING_TOKN' is unknown, and ignored; did you mean 'URING_TOKEN'?", output)
+        self.assertIn("'URING_TOKN' is unknown and is ignored; did you mean 'URING_TOKEN'?", output)
         self.assertNotIn("hunter2", output)
 
     def test_kubernetes(self):

@@ -16,7 +16,7 @@ class HealthTests(TimersTestCase):
         self.assertEqual((process.client.health().ok, self.cluster.asked), (True, []))
         process.cut_off(60)
         self.clock.run_for(55)
-        self.assertIn("no node answers", process.client.health().problems[0])
+        self.assertIn("no node is responding", process.client.health().problems[0])
         self.clock.run_for(10)
         self.assertEqual(process.client.health().problems, [])
 

@@ -20,9 +20,9 @@ class UnreachableTests(SynchronousTestCase):
         reasons = ", ".join(f"{each} (connection refused)" for each in self.members)
         for user in ("", "app:secret@"):
             message = self.message(user, wait_for_ready=False)
-            self.assertEqual(message, f"no member of etcd can be reached: {reasons}")
+            self.assertEqual(message, f"no etcd member can be reached: {reasons}")
 
     def test_time_out(self):
         """A call whose time ends before that of the engine names the members, too."""
         message = self.message(timeout=0.2)
-        self.assertRegex(message, rf"^no member of etcd can be reached: {self.members[0]} .*\)$")
+        self.assertRegex(message, rf"^no etcd member can be reached: {self.members[0]} .*\)$")

@@ -217,7 +217,7 @@ class RefusalTests(ConversionTestCase):
     def test_both_formats(self):
         path = self.unpack("stopped")
         (path / "journal").touch()
-        self.assertRefused(path, "and of the present format")
+        self.assertRefused(path, "and of the current format")
 
     def test_files_of_an_earlier_conversion(self):
         path = self.unpack("stopped")

@@ -126,7 +126,7 @@ def follow(machines):
     set_shared_name(*ADDRESSES)
     lose_first_disk()
     machines.follow(start[1])
-    machines.terminal("db1").until("waits to be added|another data directory", WAIT_SECONDS)
+    machines.terminal("db1").until("waiting to be added|another data directory", WAIT_SECONDS)
     require_progress(110)  # for longer than the lock's TTL
 
     admin.run("! uring doctor")

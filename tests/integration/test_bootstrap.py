@@ -31,7 +31,7 @@ class BootstrapTests(ProcessTestCase):
         founder.reset()
         founder.start()
         self.assertEqual(await founder.ended(), 1)
-        lines = [line for line in founder.output().splitlines() if "founds no cluster" in line]
+        lines = [line for line in founder.output().splitlines() if "will not create" in line]
         self.assertEqual(len(lines), 1)
         self.assertIn("without --bootstrap", lines[0])
 
@@ -84,7 +84,7 @@ class BootstrapTests(ProcessTestCase):
         endings = [server.ended() for server in servers]
         code, place = await DeferredList(endings, fireOnOneCallback=True)
         self.assertEqual(code, 1)
-        self.assertIn(f"node {place + 1} founds no cluster", servers[place].output())
+        self.assertIn(f"node {place + 1} will not create", servers[place].output())
         founder = 1 - place
         client = RaftClient(ports[founder], node_id=founder + 1, reactor=self.reactor)
         self.clients.append(client)

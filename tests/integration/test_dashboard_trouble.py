@@ -137,7 +137,7 @@ class TroubleTests(BrowserTestCase):
         page = await self.opened(cluster.servers[1].address)
         await page.until_text("2 of 2")
         await cluster.servers[1].die()
-        await page.until_text(f"nothing answers at {cluster.servers[1].address}")
+        await page.until_text(f"no response from {cluster.servers[1].address}")
         links = await page.evaluate(
             "[...document.querySelectorAll('#members a')].map((a) => a.href)"
         )
@@ -153,4 +153,4 @@ class TroubleTests(BrowserTestCase):
         self.addCleanup(server.signal, "CONT")
         for panel in ("#locks", "#cluster", "#key-card"):
             await self.until_in(page, panel, "Out of date: no answer")
-        await page.until_text(f"nothing answers at {server.address}")
+        await page.until_text(f"no response from {server.address}")

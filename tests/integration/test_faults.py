@@ -111,7 +111,7 @@ class HangTests(FaultTestCase):
         )
         self.assertEqual(code, 1)
         (line,) = [each for each in (out + err).decode().splitlines() if "uring stops" in each]
-        self.assertIn("the reactor has stood still for 2 s", line)
+        self.assertIn("the reactor has been blocked for 2 s", line)
         self.assertIn("stand_still", line)
 
 

@@ -130,7 +130,7 @@ class InitTests(SynchronousTestCase):
         admin.remove_member(1)
         shutil.rmtree(copies[1] / "data")
         self.start(1)
-        wait_until(lambda: "waits to be added" in (self.folder / "1.log").read_text())
+        wait_until(lambda: "waiting to be added" in (self.folder / "1.log").read_text())
         time.sleep(1)
         self.assertEqual(self.voters(), [2, 3, 4])
         admin.add_member(1, self.address(1))

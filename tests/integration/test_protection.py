@@ -77,8 +77,8 @@ class SecretTests(ProtectionTestCase):
         await client.wait_until_up()
         await self.joined(client, 2)
         stranger = self.node(3, ports, "--peer-secret-file", str(other))
-        await self.said(one, "it has not the secret")
-        await self.said(stranger, "it has not the secret")
+        await self.said(one, "its peer secret differs")
+        await self.said(stranger, "its peer secret differs")
         self.assertNotIn(3, (await client.status())["connected"])
         self.assertNotIn("battery", one.output() + stranger.output())
 
@@ -110,8 +110,8 @@ class CertificateTests(ProtectionTestCase):
         both.write_bytes(self.authority.path.read_bytes() + evil.path.read_bytes())
         files = ("--peer-ca", both, "--peer-cert", path)
         stranger = self.node(3, ports, *map(str, (*files, "--peer-key", path.with_suffix(".key"))))
-        await self.said(one, "the certificate of CN=evil CA is of an unknown authority")
-        await self.said(stranger, "the other side does not believe this node's certificate")
+        await self.said(one, "the certificate of CN=evil CA is signed by an unknown authority")
+        await self.said(stranger, "the other side does not trust this node's certificate")
         self.assertEqual((await client.status())["connected"], [2])
 
     @slow

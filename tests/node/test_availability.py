@@ -265,7 +265,9 @@ class CurrentTests(ServingTestCase):
         for _ in range(5):
             follower.receive(Heartbeat(to=3, from_=1, term=1, commit=3))
             follower.harness.pass_time(0.5)
-        self.assertIn("reaches no leader", str(self.failureResultOf(caught_up, Unavailable).value))
+        self.assertIn(
+            "cannot reach a leader", str(self.failureResultOf(caught_up, Unavailable).value)
+        )
 
     def test_just_started(self) -> None:
         """A member that has just started waits for its leader to find it; others do not wait."""

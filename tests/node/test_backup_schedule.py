@@ -347,7 +347,7 @@ class FailureTests(PeriodicTestCase):
         self.assertEqual(self.thread.pending, 1)
         self.assertEqual(len(self.harness.node.backups.running), 1)
         self.harness.pass_time(streaming.PATIENCE_SECONDS + 2)
-        self.assertIn("does not answer", self.status()["problem"])
+        self.assertIn("is not responding", self.status()["problem"])
         self.assertEqual(self.harness.node.backups.running, [])
         self.pass_time(RETRY_SECONDS + 10)
         self.assertEqual(len(self.names()), 1)
@@ -364,7 +364,7 @@ class FailureTests(PeriodicTestCase):
             for seconds in (61, *[RETRY_SECONDS] * 3):
                 self.harness.clock.advance(seconds)
                 self.harness.settle()
-                self.assertIn("does not answer", self.status()["problem"], steps)
+                self.assertIn("is not responding", self.status()["problem"], steps)
             self.assertEqual(measures.backup_failures, failures + 4)
             self.assertLessEqual(self.thread.pending, 2)
             self.work()

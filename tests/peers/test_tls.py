@@ -184,12 +184,12 @@ class MutualTests(TlsTestCase):
     async def test_expired(self) -> None:
         """An expired certificate is refused; both sides say why."""
         one, two = await self.certified(1), await self.certified(2, days=-1)
-        await self.refused(one, two, "has expired", "does not believe this node's certificate")
+        await self.refused(one, two, "has expired", "does not trust this node's certificate")
 
     async def test_expired_certificate_of_the_one_that_is_dialled(self) -> None:
         """The dialling side says why it refuses a certificate, too."""
         one, two = await self.certified(1, days=-1), await self.certified(2)
-        await self.refused(one, two, "does not believe this node's certificate", "has expired")
+        await self.refused(one, two, "does not trust this node's certificate", "has expired")
 
     async def test_unknown_authority(self) -> None:
         """A certificate of another authority is refused, even with the right name."""
@@ -201,9 +201,7 @@ class MutualTests(TlsTestCase):
             str(path), str(path.with_suffix(".key")), authorities=str(self.authority.path)
         )
         two = await self.member(2, PeerTls(2, mixed, is_checked=False))
-        await self.refused(
-            one, two, "unknown authority", "does not believe this node's certificate"
-        )
+        await self.refused(one, two, "unknown authority", "does not trust this node's certificate")
 
     async def test_no_certificate(self) -> None:
         """P7: a connection without a certificate is refused."""

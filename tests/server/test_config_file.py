@@ -110,8 +110,8 @@ class ConfigurationTests(SynchronousTestCase):
         self.assertIn("id", self.refused(file="id = 1.5\n"))
         self.assertIn("write --id=N", self.refused(file="id = 0\n"))
         self.assertIn("true or false", self.refused(file='bootstrap = "perhaps"\n'))
-        self.assertIn("list of texts", self.refused(file="peers = [1]\n"))
-        self.assertIn("is no address", self.refused(file='peers = ["nowhere"]\n'))
+        self.assertIn("list of strings", self.refused(file="peers = [1]\n"))
+        self.assertIn("is not a node address", self.refused(file='peers = ["nowhere"]\n'))
         self.assertIn("No such file", self.refused("-c", "/nonexistent/uring.toml"))
         del os.environ["URING_CONFIG"]
         self.assertIn("URING_BOOTSTRAP", self.refused(URING_BOOTSTRAP="perhaps"))
@@ -151,7 +151,7 @@ class ConfigurationTests(SynchronousTestCase):
         for text, cause in {
             'id = 1\nheartbeat-ms = "fast"': "write --heartbeat-ms=N",
             "id = 1\nelection-ms = 100": "less than three times",
-            "id = 1\nbackup-interval-s = 1h": "put a text in quotes",
+            "id = 1\nbackup-interval-s = 1h": "put strings in quotes",
             'id = 1\ndata-dir = "C:\\Users"': "single quotes",
             'id = 1\ndata-dir = "a\\u0000"': "null character",
             "id = 1\nid = 2": "set twice",

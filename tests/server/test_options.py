@@ -75,7 +75,7 @@ class AddressTests(SynchronousTestCase):
         for address in ("", "8080", "host", "host:", ":8080", "host:65536", "a b:1", "::1:8080"):
             for option in ("-e", "-p", "--http", "--etcd"):
                 error = self.assertRaises(UsageError, parse, option, address)
-                self.assertIn("write 127.0.0.1:", str(error))
+                self.assertIn("use 127.0.0.1:", str(error))
 
     def test_options_of_the_first_release(self) -> None:
         settings = parse(
@@ -95,7 +95,7 @@ class AddressTests(SynchronousTestCase):
         self.assertEqual(parse("--advertise", "192.0.2.7:8080").advertise, "192.0.2.7:8080")
         for address in ("0.0.0.0:8080", "[::]:8080", "host:0", "tcp:8080", "x"):
             error = self.assertRaises(UsageError, parse, "--advertise", address)
-            self.assertIn("write HOST:PORT", str(error))
+            self.assertIn("use HOST:PORT", str(error))
 
 
 class ProtectionTests(SynchronousTestCase):
@@ -128,7 +128,7 @@ class ProtectionTests(SynchronousTestCase):
         self.assertEqual(settings.allow_hosts, ("uring.example", "::1"))
         for name in ("", "a b", "uring.example:80", "*", "http://a"):
             error = self.assertRaises(UsageError, parse, "--allow-host", name)
-            self.assertIn("without a port", str(error))
+            self.assertIn("omit the port", str(error))
 
 
 class OriginTests(SynchronousTestCase):
@@ -141,7 +141,7 @@ class OriginTests(SynchronousTestCase):
         self.assertEqual(parse().allow_origins, ())
         for origin in ("*", "null", "", "https://A.example", "https://a.example/", "a.example"):
             error = self.assertRaises(UsageError, parse, "--allow-origin", origin)
-            self.assertIn("as browsers do", str(error))
+            self.assertIn("as browsers send it", str(error))
 
 
 class LimitTests(SynchronousTestCase):

@@ -63,10 +63,10 @@ class ExposureTests(SecurityTestCase):
         secret = ("--peer-secret-file", str(self.secret))
         problem = self.refused("-e", "10.0.0.7:1")
         self.assertIn("ssl:PORT", problem)
-        self.assertIn("pass for a node", problem)
+        self.assertIn("impersonate a node", problem)
         self.assertIn("--insecure", problem)
         self.assertNotIn("ssl:PORT", self.refused("-e", self.ssl("10.0.0.7")))
-        self.assertNotIn("pass for a node", self.refused("-e", "10.0.0.7:1", *secret))
+        self.assertNotIn("impersonate a node", self.refused("-e", "10.0.0.7:1", *secret))
         self.assertIn("ssl:PORT", self.refused("--http", "0.0.0.0:1"))
         self.secure("-e", self.ssl("10.0.0.7"), *secret)
         self.secure("-e", self.ssl("10.0.0.7"), *self.peer_tls)
@@ -139,7 +139,7 @@ class FileTests(SecurityTestCase):
             self.assertIn(expected, problem)
             self.assertNotIn(SECRET, problem)
         problem = self.refused("--peer-secret", SECRET)
-        self.assertIn("names no file that can be read (No such file", problem)
+        self.assertIn("is not a readable file (No such file", problem)
         self.assertNotIn(SECRET, problem)
 
     def test_certificates(self) -> None:

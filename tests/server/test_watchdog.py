@@ -30,7 +30,7 @@ class WatchdogTests(SynchronousTestCase):
         for _ in range(10):
             self.watchdog.check()
         (reason,) = self.hangs
-        self.assertIn("has stood still for 3 s", reason)
+        self.assertIn("has been blocked for 3 s", reason)
         self.assertIn("test_reactor_that_stands_still", reason)
 
     def test_reactor_that_makes_progress(self) -> None:

@@ -116,7 +116,7 @@ class RestartTests(DirectoryTestCase):
         directory = self.open()
         write(directory.log, run(1, 4))
         commit(directory.state, 5)
-        self.assert_refused("the state stands at 5")
+        self.assert_refused("the state is at 5")
 
     def test_missing_entry(self) -> None:
         """A gap in the log is refused, and named."""

@@ -150,7 +150,7 @@ def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
             ]
         elif result.outcome == Outcome.REFUSED:
             advice.insert(0, start_again({}))
-        yield Finding(Kind.UNREACHABLE, where, f"nothing answers at {where}", evidence, advice)
+        yield Finding(Kind.UNREACHABLE, where, f"no response from {where}", evidence, advice)
 
 
 def _without_token(result: ProbeResult) -> Iterator[Finding]:

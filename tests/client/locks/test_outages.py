@@ -22,7 +22,7 @@ class OutageTests(MemoryClusterTestCase):
             error = self.error_of(self.start(turn.acquire()), 2)
             self.assertIsInstance(error, Unavailable)
             self.assertIsInstance(error, LockTimeout)
-            self.assertIn("no node has answered", str(error))
+            self.assertIn("no node responded", str(error))
             self.assertEqual(exit_codes.code_of(error), exit_codes.UNAVAILABLE)
 
     def test_outage_during_the_wait(self):

@@ -164,7 +164,7 @@ class UnfinishedWorkTests(JobTestCase):
         with self.assertLogs("uring.client", "ERROR"):
             start(job)
             wait_until(lambda: reminders.get("a").failed)
-        self.assertIn("hook has raised ConnectionRefusedError", reminders.get("a").error)
+        self.assertIn("hook raised ConnectionRefusedError", reminders.get("a").error)
         self.assertEqual((effects(), reminders.get("a").attempts), (["once"], 1))
 
     def test_run_is_unfinished_until_its_hooks_have_returned(self):
