@@ -34,7 +34,7 @@ class AssignmentTests(CommandTestCase):
         self.assertRegex(self.assignments(), r"\nbots +2 +1 +1")
         self.assertRegex(
             self.assignments("list", "bots", "--failing"),
-            rf"\nbad +\d +served +web-1 \(.+:{os.getpid()}\) +the work has returned.*\n$",
+            rf"\nbad +\d +served +web-1 \(.+:{os.getpid()}\) +the function returned.*\n$",
         )
         listed = json.loads(self.uring("--json", "assignments", "list", "bots", "--partition=5"))
         self.assertEqual((listed["name"], listed["data"]), ("user-7", {"team": 7}))

@@ -82,7 +82,9 @@ class MemberTests(ProcessTestCase):
         shutil.rmtree(wiped.data_dir)
         wiped.start()
         await client.wait_until_up()
-        await self.until(lambda: self.printed(wiped.output, "known with another data directory"))
+        await self.until(
+            lambda: self.printed(wiped.output, "registered with another data directory")
+        )
         self.assertEqual((await client.status())["members"], [])
         self.assertEqual((await client.status())["term"], 0)
         others = cluster.clients[:2]

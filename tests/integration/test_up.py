@@ -107,7 +107,7 @@ class UpTests(TestCase):
         self.assertIn(f"port {port + 2} ", again)
         self.assertFalse((self.folder / "other").exists())
         again = self.shell(f"{sys.executable} -m uring up", code=6)
-        self.assertIn(f"running already: http://127.0.0.1:{port}/", again)
+        self.assertIn(f"already running: http://127.0.0.1:{port}/", again)
         process.send_signal(signal.SIGINT)
         self.assertEqual(process.wait(WAIT_SECONDS), 0)
         for node in (1, 2, 3):

@@ -4,10 +4,11 @@ import signal
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from threading import Timer
 
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
 from tests.selection import slow
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 
@@ -50,11 +51,15 @@ def announced(run):
 
 
 def read_until(process, text):
-    lines = []
-    for line in process.stdout:
-        if text in line:
-            return line
-        lines.append(line)
+    lines, timeout = [], Timer(WAIT_SECONDS, process.kill)
+    timeout.start()
+    try:
+        for line in process.stdout:
+            if text in line:
+                return line
+            lines.append(line)
+    finally:
+        timeout.cancel()
     raise AssertionError(f"no {text!r} in {''.join(lines)}")
 
 
@@ -169,8 +174,6 @@ class WorkerTests(ProjectTestCase):
         self.settings["URING"]["TIMEOUT"] = 0.5
         self.manage("migrate")
         worker = self.start("uring_worker")
-        self.assertIn(
-            self.settings["URING"]["ENDPOINTS"][0], read_until(worker, "waits for the cluster")
-        )
+        self.assertIn(self.settings["URING"]["ENDPOINTS"][0], read_until(worker, "will retry"))
         worker.terminate()
         self.assertNotIn("Traceback", self.finish(worker))

@@ -32,6 +32,8 @@ class ProjectTests(ProjectTestCase):
     def test_beat_uses_the_database(self):
         apps = ["uring.integrations.django", PROJECT, "django_celery_beat"]
         self.settings["INSTALLED_APPS"] = apps
+        # django-celery-beat reads before it writes, which fails at once if SQLite is busy.
+        self.environment["TRANSACTION_MODE"] = "IMMEDIATE"
         self.manage("test", f"{PROJECT}.cases_beat", f"{PROJECT}.cases_database_beat")
 
     def test_real_cluster_is_untouched(self):

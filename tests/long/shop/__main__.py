@@ -129,7 +129,7 @@ def checks(site, requests, due_times):
     yield "no pool of connections was exhausted", "PoolTimeout" not in output
     print(f"faults: {dict(faults.counts)}")
     print(f"orders: {len(orders)}; failed requests, which were repeated: {dict(Counter(failures))}")
-    skipped = output.count("committed already")
+    skipped = output.count("already committed")
     print(f"due times: {shop.count_reports()}; attempts that found their run committed: {skipped}")
 
 

@@ -153,7 +153,8 @@ class DatabaseBeatTests(ThreadsTestCase):
 
     def test_row_that_has_changed_unnoticed_is_not_sent(self):
         def change_other(name):
-            PeriodicTask.objects.exclude(name=name).update(last_run_at=timezone.now())
+            other = "b" if name == "a" else "a"
+            PeriodicTask.objects.filter(name=other).update(last_run_at=timezone.now())
 
         add_row("a"), add_row("b")
         self.start(lambda name: name in "ab" and change_other(name))

@@ -46,7 +46,7 @@ class RunTests(JobTestCase):
             for due in (DUE, DUE, earlier, DUE, earlier):
                 run_job(nightly, due=due)
         self.assertEqual(effects(), ["2030-01-01T03:00:00+01:00", "2029-12-31T03:00:00+01:00"])
-        self.assertEqual(sum("committed already" in line for line in logs.output), 3)
+        self.assertEqual(sum("already committed" in line for line in logs.output), 3)
 
     def test_failure_before_commit(self):
         def job(run):
@@ -68,7 +68,7 @@ class RunTests(JobTestCase):
             started = self.trigger(job)
             wait_until(lambda: len(started.history()) == 2)
         self.assertEqual(effects(), ["attempt 1"])
-        self.assertIn("committed already", logs.output[-1])
+        self.assertIn("already committed", logs.output[-1])
 
     def test_stale_attempt(self):
         """It has not noticed its loss, and the table has no row that could refuse it."""

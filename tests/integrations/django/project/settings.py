@@ -1,4 +1,4 @@
-"""The variables DIRECTORY, POSTGRES_PORT and SETTINGS (JSON) change the project."""
+"""Configured by the variables DIRECTORY, POSTGRES_PORT, TRANSACTION_MODE and SETTINGS (JSON)."""
 
 import json
 import os
@@ -19,7 +19,11 @@ def database(name):
     return {
         "ENGINE": "django.db.backends.sqlite3",
         "NAME": path,
-        "OPTIONS": {"timeout": 60, "init_command": "PRAGMA synchronous = OFF"},
+        "OPTIONS": {
+            "timeout": 60,
+            "init_command": "PRAGMA synchronous = OFF",
+            "transaction_mode": os.environ.get("TRANSACTION_MODE"),
+        },
         "TEST": {"NAME": f"{path}.test"},
     }
 
