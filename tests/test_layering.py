@@ -25,7 +25,7 @@ PACKAGES: dict[str, str] = {
     "placement": "",
     "etcd_protocol": "",
     "recipes": "errors",
-    "diagnosis": "errors inputs.reloading recipes",
+    "diagnosis": "errors inputs.certificate_renewal recipes",
     "net": "",
     "runtime": "errors inputs",
     "store": "batching errors raft",
@@ -317,7 +317,7 @@ class LayeringTests(SynchronousTestCase):
         found = [
             module for module in self.modules if self.imported(module) & {"plyvel", "plyvel_next"}
         ]
-        self.assertEqual(found, ["uring.store.binding"])
+        self.assertEqual(found, ["uring.store.leveldb_binding"])
 
     def test_frameworks(self) -> None:
         """Only the integration for a framework imports it, so that nobody else must install it."""

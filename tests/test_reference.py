@@ -20,7 +20,7 @@ from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.errors import UringError
-from uring.inputs.reloading import EXPIRY_WARNING_DAYS
+from uring.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 from uring.keyspace import limits as keyspace_limits
 from uring.testing import start_node
 

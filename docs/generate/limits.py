@@ -22,12 +22,12 @@ from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
 from uring.recipes import assignments, partitions, timers
-from uring.recipes.schedules.keys import HISTORY_LENGTH
+from uring.recipes.schedules.history import HISTORY_LENGTH
 from uring.ring import model as ring
 from uring.ring import plans, transfers
 from uring.server.limit_options import GROUPS, AllLimits
 from uring.server.log_observers import WARNINGS_MAX
-from uring.watch import hub
+from uring.watch import timeouts
 
 
 def _seconds(value: float) -> str:
@@ -74,9 +74,9 @@ _FIXED = {
     },
     "Connections and watches": {
         "request headers": size(HEADER_BYTES_MAX),
-        "time a watch waits for its start revision": _seconds(hub.WAIT_SECONDS),
-        "time a watch's client can go without reading": _seconds(hub.STALL_SECONDS),
-        "time to read a watch's snapshot": _seconds(hub.SNAPSHOT_SECONDS),
+        "time a watch waits for its start revision": _seconds(timeouts.WAIT_SECONDS),
+        "time a watch's client can go without reading": _seconds(timeouts.STALL_SECONDS),
+        "time to read a watch's snapshot": _seconds(timeouts.SNAPSHOT_SECONDS),
         "a watch's `progress` interval": _seconds(PROGRESS_SECONDS_MAX),
     },
     "Recipes": {

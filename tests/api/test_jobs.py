@@ -11,7 +11,8 @@ from uring.engine.requests import write
 from uring.keyspace.commands import Grant
 from uring.recipes.celery_names import ACTIVE_BEAT, delayed_tasks
 from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
-from uring.recipes.schedules.keys import CRASHES, RUN, history_key
+from uring.recipes.schedules.history import history_key
+from uring.recipes.schedules.keys import CRASHES, RUN
 from uring.recipes.schedules.state import Attempt, Crashes, encode
 from uring.recipes.timers import ClaimInfo, Keys
 

@@ -17,7 +17,7 @@ from uring.keyspace.commands import Command, Compact, Txn
 from uring.keyspace.records import CLIENT
 from uring.ring.plans import NewNode
 from uring.ring.rings import Rings
-from uring.watch.hub import WAIT_SECONDS
+from uring.watch.timeouts import WAIT_SECONDS
 
 
 class WatchTestCase(SiteTestCase):

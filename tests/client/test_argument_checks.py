@@ -8,7 +8,8 @@ from uring.client import argument_checks
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.sync import Client
 from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.recipes.schedules.keys import STATE, history_key
+from uring.recipes.schedules.history import history_key
+from uring.recipes.schedules.keys import STATE
 
 
 class ArgumentTests(SynchronousTestCase):

@@ -31,7 +31,7 @@ MODULES = (
     "uring.server.embedded",
     "uring.server.options",
     "uring.server.process",
-    "uring.store.binding",
+    "uring.store.leveldb_binding",
     "uring.testing",
 )
 CONSTRUCTED = ("AsyncDatabase", "Database", "Client", "RingMember", "EmbeddedNode")

@@ -18,9 +18,9 @@ from uring.format1 import directories, reader, state
 from uring.keyspace.records import KeyValue
 from uring.raft.encoding import seal
 from uring.raft.types import EntryKind
-from uring.store.binding import plyvel
 from uring.store.directory import has_format_1, lock_directory, open_directory
 from uring.store.failures import DirectoryError
+from uring.store.leveldb_binding import plyvel
 
 JOURNAL_BYTES = 1 << 20
 

@@ -17,12 +17,12 @@ from attrs import evolve
 from tests.selection import slow
 from tests.store.base import DirectoryTestCase, commit, merge, run, write
 from uring.store import directory as directory_module
-from uring.store.binding import plyvel
 from uring.store.directory import open_directory
 from uring.store.failures import DirectoryError
 from uring.store.file_permissions import is_exposed
 from uring.store.journal import PAGE
 from uring.store.leveldb import flush
+from uring.store.leveldb_binding import plyvel
 from uring.store.records import FORMAT, encode
 
 FILES = ["LOCK", "db", "journal"]

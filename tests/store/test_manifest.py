@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
 from tests.support.leveldb_logs import PAGE, append_record, lose_pages, read_records
-from uring.store.binding import plyvel
 from uring.store.failures import StoreDamaged
+from uring.store.leveldb_binding import plyvel
 from uring.store.manifest import BLOCK, HEADER, SECTOR, find_torn_record
 
 SIZES = st.lists(

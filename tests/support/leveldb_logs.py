@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from uring.store.binding import plyvel
+from uring.store.leveldb_binding import plyvel
 from uring.store.manifest import BLOCK, FIRST, FULL, HEADER, LAST, MIDDLE, checksum
 
 PAGE = 4096

@@ -12,7 +12,8 @@ from uring.errors import InternalError, Overloaded, Unavailable
 from uring.keyspace.commands import Compact, Put, Txn
 from uring.keyspace.records import CLIENT, SYSTEM
 from uring.watch import Notification, Watch, hub
-from uring.watch.hub import SNAPSHOTS_MAX, STALL_SECONDS, WAIT_SECONDS
+from uring.watch.hub import SNAPSHOTS_MAX
+from uring.watch.timeouts import STALL_SECONDS, WAIT_SECONDS
 
 
 class HubTestCase(SynchronousTestCase):

@@ -16,10 +16,10 @@ from twisted.web.server import NOT_DONE_YET, Site
 from uring.api.authentication import PROBES, Authenticator, certificate_name, is_about_the_node
 from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
-from uring.api.http.connection_limit import OverflowFactory
+from uring.api.http.refused_connections import OverflowFactory
 from uring.api.http.request import UringRequest
+from uring.api.rest.base_routes import refuse
 from uring.api.rest.resource import Rest
-from uring.api.rest.routes import refuse
 from uring.api.rest.single_key import PREFIXES, Keys
 from uring.api.schema import replies
 from uring.api.schema.replies import Response

@@ -24,9 +24,9 @@ from uring.keyspace.keys import after
 from uring.recipes.locks import resembles_lock_key
 from uring.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.watch import Sink, Subscription, Watch
-from uring.watch.hub import WAIT_SECONDS
 from uring.watch.recent_changes import notifications
 from uring.watch.subscription import FAILED, Mode
+from uring.watch.timeouts import WAIT_SECONDS
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 PROGRESS_REPORTS = 3

@@ -23,7 +23,6 @@ from uring.format1.reader import LOG, STATE, STATE_NEW, STATE_OLD, OldDirectory
 from uring.format1.state import UnknownEntry, write_directory
 from uring.node.members.member import MemberRecord
 from uring.raft.types import ConfState
-from uring.store.binding import plyvel
 from uring.store.directory import (
     CONVERTING,
     JOURNAL,
@@ -35,6 +34,7 @@ from uring.store.directory import (
 from uring.store.failures import DirectoryError, StoreDamaged
 from uring.store.journal import JOURNAL_BYTES
 from uring.store.leveldb import sync_directory
+from uring.store.leveldb_binding import plyvel
 from uring.store.records import Covered
 from uring.store.snapshots import DATABASE
 

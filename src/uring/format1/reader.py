@@ -24,10 +24,10 @@ from msgspec import Struct
 from uring.node.members.member import MemberRecord, load_member
 from uring.raft.encoding import DecodeError, decode_entry
 from uring.raft.types import ConfChangeKind, Entry, EntryKind
-from uring.store.binding import plyvel
 from uring.store.failures import StoreDamaged
 from uring.store.identity import Identity
 from uring.store.leveldb import LevelDB, Readable, open_cursor, read, walk
+from uring.store.leveldb_binding import plyvel
 from uring.store.manifest import find_torn_record
 
 LOG, STATE, STATE_NEW, STATE_OLD = "log", "state", "state.new", "state.old"

@@ -26,8 +26,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from uring.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 from uring.inputs.files import expand, read_pem
-from uring.inputs.reloading import EXPIRY_WARNING_DAYS
 from uring.peers.certificate_names import client_name, host_names, node_name
 
 _PROBLEMS = {

@@ -17,7 +17,7 @@ from uring.runtime.network import Receiver, Route, Stream
 if TYPE_CHECKING:
     import ssl
 
-    from uring.inputs.reloading import Renewable
+    from uring.inputs.certificate_renewal import Renewable
 
 Address: TypeAlias = tuple[int, Any]
 """The family of a socket, and the address to connect it to."""

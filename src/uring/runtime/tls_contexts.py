@@ -10,8 +10,8 @@ import socket
 import ssl
 from functools import partial
 
+from uring.inputs.certificate_renewal import Renewable
 from uring.inputs.files import InputError, expand, pem_file, read_pem
-from uring.inputs.reloading import Renewable
 
 
 def authorities(file: str | None, certificate: tuple[str, str] | None = None) -> ssl.SSLContext:

@@ -10,7 +10,7 @@ from attrs import evolve, field, frozen
 from twisted.logger import Logger
 
 from uring.auth.tokens import Access
-from uring.inputs.reloading import file_versions
+from uring.inputs.certificate_renewal import file_versions
 from uring.peers.address import is_local, listener
 from uring.peers.shared_secret import Secret
 from uring.peers.tls import ClientTls, Files, PeerTls

@@ -15,7 +15,6 @@ from typing import BinaryIO
 from attrs import define, evolve, field
 
 from uring.raft.types import Snapshot
-from uring.store.binding import plyvel
 from uring.store.database import Database
 from uring.store.disk_thread import Job
 from uring.store.failures import DirectoryError, Health, StoreDamaged, StoreFailed
@@ -23,6 +22,7 @@ from uring.store.file_permissions import DIRECTORY_MODE, make_private
 from uring.store.identity import ID_BYTES, Identity
 from uring.store.journal import JOURNAL_BYTES, PAGE, Journal, JournalFile, create_file, title
 from uring.store.leveldb import LevelDB, open_database, sync_directory
+from uring.store.leveldb_binding import plyvel
 from uring.store.log import WINDOW_BYTES, LogStore
 from uring.store.records import CHECKPOINT, FORMAT, FORMAT_VERSION, IDENTITY, Checkpoint, load
 from uring.store.snapshots import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import define
 
-from uring.store.binding import plyvel
+from uring.store.leveldb_binding import plyvel
 
 
 class StoreFailed(Exception):

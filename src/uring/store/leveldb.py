@@ -8,8 +8,8 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol
 
-from uring.store.binding import plyvel
 from uring.store.file_permissions import DIRECTORY_MODE
+from uring.store.leveldb_binding import plyvel
 from uring.store.manifest import find_torn_record
 
 MIB = 1 << 20

@@ -17,7 +17,6 @@ from pathlib import Path
 from attrs import define, field, frozen
 
 from uring.raft.types import SnapshotMeta
-from uring.store.binding import plyvel
 from uring.store.failures import Health, StoreDamaged
 from uring.store.identity import Identity
 from uring.store.leveldb import (
@@ -29,6 +28,7 @@ from uring.store.leveldb import (
     sync_directory,
     walk,
 )
+from uring.store.leveldb_binding import plyvel
 from uring.store.overlay import Item
 from uring.store.records import (
     CHECKPOINT,

@@ -30,14 +30,9 @@ from uring.watch.subscription import (
     Watch,
     resume_point,
 )
+from uring.watch.timeouts import expired_timeout
 
 SWEEP_SECONDS = 0.5
-WAIT_SECONDS = 10.0
-"""Time for this node to reach the revision that a client asks for."""
-STALL_SECONDS = 60.0
-"""Time in which a client that is behind must read something."""
-SNAPSHOT_SECONDS = 600.0
-"""Time for a snapshot.  The database keeps old values meanwhile."""
 SNAPSHOTS_MAX = 4
 """Snapshots that are sent at the same time; others wait."""
 LIVE_EVENTS = 10_000
@@ -165,7 +160,7 @@ class Hub:
                     subscription.last_event_at = now
                     self._call(subscription, "progress", self.history.next - 1)
             else:
-                self._end_if_late(subscription, now, idle)
+                self._end_if_late(subscription, now)
 
     def state_replaced(self, revision: int, floor: int) -> None:
         """Continue after a snapshot from another node has replaced the state.
@@ -492,22 +487,11 @@ class Hub:
 
     # -- the end -----------------------------------------------------------------------------------
 
-    def _end_if_late(self, subscription: Subscription, now: float, idle: float) -> None:
-        snapshot, mode = subscription.snapshot, subscription.mode
+    def _end_if_late(self, subscription: Subscription, now: float) -> None:
         resume = self._resume_point(subscription, self.history.next)
-        if mode is Mode.WAITING and idle > WAIT_SECONDS:
-            reason = f"this node has not reached revision {subscription.next} yet; try another one"
-            self._end(subscription, Unavailable(reason), subscription.next)
-        elif subscription.sink.full and idle > STALL_SECONDS:
-            reason = f"the client has read nothing for {STALL_SECONDS:g} seconds"
-            self._end(subscription, Overloaded(reason), resume)
-        elif snapshot is not None and now - snapshot.began > SNAPSHOT_SECONDS:
-            reason = "the client reads the snapshot too slowly"
-            self._end(subscription, Overloaded(reason), subscription.watch.start)
-        elif mode is Mode.BEHIND and subscription.is_fresh and idle > STALL_SECONDS:
-            reason = "too many snapshots are being sent; try again later, or on another node"
-            self._end(subscription, Overloaded(reason), subscription.watch.start)
-        elif mode is Mode.BEHIND:
+        if timeout := expired_timeout(subscription, now, resume):
+            self._end(subscription, *timeout)
+        elif subscription.mode is Mode.BEHIND:
             self._enqueue(subscription)
 
     def _resume_point(self, subscription: Subscription, following: int) -> int | None:

@@ -26,8 +26,8 @@ from uring.etcd_protocol.messages import (
     WatchResponse,
 )
 from uring.keyspace.commands import Command, Compact, Txn
-from uring.watch.hub import STALL_SECONDS
 from uring.watch.recent_changes import PIECE_BYTES
+from uring.watch.timeouts import STALL_SECONDS
 
 
 @define(eq=False)

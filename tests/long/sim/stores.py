@@ -34,8 +34,8 @@ from uring.store import overlay as overlay_module
 from uring.store import snapshots as snapshots_module
 from uring.store import tombstones
 from uring.store import value_log as value_log_module
-from uring.store.binding import plyvel
 from uring.store.directory import DataDirectory, _open, explained
+from uring.store.leveldb_binding import plyvel
 from uring.store.log import WINDOW_BYTES
 from uring.store.snapshots import DATABASE
 

@@ -12,7 +12,7 @@ from importlib.resources import files
 from attrs import define
 from twisted.web.http import Request
 
-from uring.api.rest.routes import Routes, sized
+from uring.api.rest.base_routes import Routes, sized
 from uring.engine.interface import Engine
 from uring.errors import NotFound
 

@@ -6,8 +6,8 @@ from attrs import define
 from msgspec import Struct
 from twisted.web.http import Request
 
+from uring.api.rest.base_routes import Routes
 from uring.api.rest.parameters import name_in, parse_query
-from uring.api.rest.routes import Routes
 from uring.api.schema.assignments import GetAllAssignments, GetAssignment, GetAssignments
 
 

@@ -13,8 +13,8 @@ from twisted.web.http import Request
 from zope.interface import implementer
 
 from uring.api.authentication import certificate_name
+from uring.api.rest.base_routes import Routes, as_json, body, respond, shielded
 from uring.api.rest.parameters import parse_id, parse_query
-from uring.api.rest.routes import Routes, as_json, body, respond, shielded
 from uring.api.schema import members, replies
 from uring.api.schema.arguments import Arguments
 from uring.api.schema.decode import decode

@@ -8,8 +8,8 @@ from attrs import define
 from twisted.web.http import Request
 
 from uring.api.authorization import Guard
+from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import job_name_in, parse_query
-from uring.api.rest.routes import Routes, body
 from uring.api.schema.schedules import GetHistory, GetSchedules, SteerSchedule
 from uring.api.schema.timer_actions import FailedTimers, RetryFailed, SteerTimer
 from uring.api.schema.timer_counts import GetAllTimers, GetTimers

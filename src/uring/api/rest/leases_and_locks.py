@@ -5,8 +5,8 @@ from __future__ import annotations
 from attrs import define
 from twisted.web.http import Request
 
+from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import parse_id, parse_query
-from uring.api.rest.routes import Routes, body
 from uring.api.schema import kv
 from uring.api.schema.lock_holders import BreakLock, ListLeases, ListLocks
 

@@ -9,9 +9,9 @@ from twisted.internet.task import deferLater
 from twisted.web.http import Request
 
 from uring.api.http.large_bodies import send_pieces
+from uring.api.rest.base_routes import Routes, as_json, body, is_stale, respond, sized
 from uring.api.rest.conditional_requests import parse_conditions
 from uring.api.rest.parameters import parse_query
-from uring.api.rest.routes import Routes, as_json, body, is_stale, respond, sized
 from uring.api.schema import idempotent_tasks, kv, replies
 from uring.api.schema.conditions import repeatable
 from uring.api.websocket.session import run_commands

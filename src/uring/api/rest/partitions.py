@@ -7,8 +7,8 @@ from typing import Any
 from attrs import define
 from twisted.web.http import Request
 
+from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import name_in
-from uring.api.rest.routes import Routes, body
 from uring.api.schema.arguments import Arguments
 from uring.api.schema.partitions import GetAllPartitions, GetPartitions, Numbers, Steer
 

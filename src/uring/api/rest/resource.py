@@ -17,6 +17,7 @@ from werkzeug import exceptions
 
 from uring.api.dashboard import Dashboard, page, wants_page
 from uring.api.rest.assignments import AssignmentRoutes
+from uring.api.rest.base_routes import as_json, refuse, sized
 from uring.api.rest.cluster import ClusterRoutes
 from uring.api.rest.jobs import JobRoutes
 from uring.api.rest.leases_and_locks import LeaseAndLockRoutes
@@ -25,7 +26,6 @@ from uring.api.rest.multi_key import MultiKeyRoutes
 from uring.api.rest.parameters import parse_query
 from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
-from uring.api.rest.routes import as_json, refuse, sized
 from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
 from uring.api.schema.arguments import ReadingTask

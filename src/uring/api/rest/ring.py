@@ -6,8 +6,8 @@ from attrs import define
 from twisted.web.http import Request
 from werkzeug.exceptions import MethodNotAllowed
 
+from uring.api.rest.base_routes import Routes, as_json, body, refuse
 from uring.api.rest.parameters import parse_id, parse_query, text_after
-from uring.api.rest.routes import Routes, as_json, body, refuse
 from uring.api.schema import ring, ring_transfers
 from uring.api.schema.decode import convert
 from uring.errors import NotFound

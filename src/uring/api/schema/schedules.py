@@ -13,7 +13,8 @@ from uring.errors import NotFound
 from uring.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.keyspace.keys import after
 from uring.keyspace.records import CLIENT
-from uring.recipes.schedules.keys import LIVE, STATE, history_keys
+from uring.recipes.schedules.history import history_keys
+from uring.recipes.schedules.keys import LIVE, STATE
 from uring.recipes.schedules.state import State, encode
 from uring.recipes.schedules.views import view_all, view_history
 

@@ -11,10 +11,10 @@ from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
-from uring.client.jobs.around_jobs import call_async, call_blocking
 from uring.client.jobs.backoff import check_delay, default_backoff
 from uring.client.jobs.crash_isolation import CrashIsolation, Mark
 from uring.client.jobs.error_text import describe_error, describe_traceback
+from uring.client.jobs.hooks import call_async, call_blocking
 from uring.client.jobs.retry_options import GiveUp, Options, Snooze
 from uring.client.jobs.run import RUN, Run
 from uring.client.rate_limits.rate_limit import RateLimited, join_queue

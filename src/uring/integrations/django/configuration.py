@@ -11,7 +11,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from uring.client.argument_checks import check_number
 from uring.client.configuration import Configuration, configure
-from uring.integrations.sql.backend import KEEP_DAYS
+from uring.integrations.sql.fence_table import KEEP_DAYS
 
 _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "ENDPOINTS": ((str, list, tuple), 'a list such as ["10.0.0.1:8080"]'),

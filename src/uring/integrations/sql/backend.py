@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 T = TypeVar("T")
-KEEP_DAYS = 7
 VENDORS = ("postgresql", "sqlite")
 
 

@@ -35,6 +35,8 @@ HOOKS = "hook"
 """The ``kind`` of a row whose run has committed but has not finished its ``on_commit`` hooks.  The
 row keeps the same digest when its kind changes.
 """
+KEEP_DAYS = 7
+"""The default age at which rows are deleted."""
 DELETED_AT_ONCE = 100
 """Each insert also deletes up to this many old rows of its kind, so no cleanup job is needed."""
 CLEAN_UP_SECONDS = 0.05

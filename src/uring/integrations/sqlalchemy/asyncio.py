@@ -18,7 +18,7 @@ from uring.client.jobs.run import Run
 from uring.client.jobs.timers.records import Timer, TimerArguments
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
-from uring.integrations.sql.backend import KEEP_DAYS
+from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.backend import AsyncSessionBackend

@@ -15,7 +15,7 @@ from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import Timer, TimerArguments
 from uring.client.sync import Client, Lock, Run, Timers
-from uring.integrations.sql.backend import KEEP_DAYS
+from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.backend import SessionBackend

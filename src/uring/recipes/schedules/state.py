@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from hashlib import blake2b
 from typing import Literal, Self
 
@@ -12,7 +11,7 @@ from attrs import evolve, frozen
 from uring.recipes.due_times import Timetable, latest_due
 from uring.recipes.errors import InvalidValue
 from uring.recipes.retry_and_crash_rules import crash_pause, retry_pause
-from uring.recipes.schedules.keys import HISTORY, HISTORY_LENGTH, STATE
+from uring.recipes.schedules.keys import HISTORY, STATE
 from uring.recipes.stored_json import HasValue, decode
 
 FORMER_MAX = 20
@@ -255,17 +254,6 @@ def run_id(name: str, due: int) -> str:
 
 def encode(value: State | Attempt | Crashes | WorkerInfo) -> str:
     return msgspec.json.encode(value).decode()
-
-
-def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[PastAttempt]:
-    """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
-    values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
-    attempts = [attempt for each in values if each and (attempt := decode(PastAttempt, each))]
-    current = state.current
-    if current is None or len(attempts) < HISTORY_LENGTH:
-        return attempts
-    is_over = (attempts[0].due, attempts[0].attempt) == (current.due, current.attempt)
-    return attempts if is_over else attempts[1:]  # the key of a running attempt has the oldest one
 
 
 def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:

@@ -8,14 +8,9 @@ from contextlib import suppress
 from typing import Any
 
 from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES, TIMED_OUT, outcome_of
+from uring.recipes.schedules.history import past_attempts
 from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
-from uring.recipes.schedules.state import (
-    Attempt,
-    Crashes,
-    State,
-    WorkerInfo,
-    past_attempts,
-)
+from uring.recipes.schedules.state import Attempt, Crashes, State, WorkerInfo
 
 OVERDUE_SECONDS = 10
 """The time after which a run that has not started is overdue."""

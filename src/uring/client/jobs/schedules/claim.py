@@ -11,7 +11,8 @@ from uring.client.jobs.claim import Claim, JobSession, Operations, Records
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
-from uring.recipes.schedules.keys import RUN, STATE, history_key
+from uring.recipes.schedules.history import history_key
+from uring.recipes.schedules.keys import RUN, STATE
 from uring.recipes.schedules.state import Attempt, State, encode
 
 

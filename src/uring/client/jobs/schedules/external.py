@@ -23,12 +23,8 @@ from uring.client.transactions import delete_op, put_op
 from uring.errors import UringError
 from uring.recipes.due_times import Timetable
 from uring.recipes.retry_and_crash_rules import INTERRUPTED
-from uring.recipes.schedules.keys import (
-    REMOVED,
-    RUN,
-    STATE,
-    all_keys,
-)
+from uring.recipes.schedules.history import all_keys
+from uring.recipes.schedules.keys import REMOVED, RUN, STATE
 from uring.recipes.schedules.state import Attempt, Offer, State, encode
 
 if TYPE_CHECKING:

@@ -23,7 +23,8 @@ from uring.client.locks.queue import check_name
 from uring.client.transactions import get_op
 from uring.errors import NotFound
 from uring.recipes.due_times import Timetable
-from uring.recipes.schedules.keys import CRASHES, RUN, STATE, history_key
+from uring.recipes.schedules.history import history_key
+from uring.recipes.schedules.keys import CRASHES, RUN, STATE
 from uring.recipes.schedules.state import Crashes, Missed, State, run_id
 
 if TYPE_CHECKING:

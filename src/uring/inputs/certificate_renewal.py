@@ -1,4 +1,4 @@
-"""Notices that files, such as certificates, were replaced while a program runs."""
+"""When to warn that a certificate will expire, and how a program notices its renewed files."""
 
 from __future__ import annotations
 
