@@ -278,9 +278,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         :param max_attempts: Give up on a run after this many attempts, including attempts that
             crashed the process.  By default, crashed runs are retried indefinitely.
         :param time_limit: How many seconds an attempt may take before it counts as failed.
-        :param on_stuck: Pass "kill" to kill the process if its job keeps running after exceeding
-            ``time_limit`` or losing the run.
-        :param backoff: The first and the longest delay between retries, in seconds.  For example,
+        :param on_stuck: Pass "kill" to kill the process if its job keeps running after it was told
+            to stop, for example because it exceeded ``time_limit``.
+        :param backoff: The initial and maximum delay between retries, in seconds.  For example,
             ``(5, 3600)`` waits about 5, 10 and 20 seconds, and so on up to an hour.  You can also
             pass a function that takes the number of failures and returns the delay.
         """
@@ -310,9 +310,9 @@ class BaseClient(KeyCalls, ClusterCalls):
     async def run_schedules(self) -> None:
         """Wait until all schedules and timer sets running in the background have stopped.
 
-        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, the
-        running jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs
-        are interrupted instead, and other processes retry them.
+        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, running
+        jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs are
+        interrupted instead, and other processes retry them.
         """
         from uring.client.jobs.lifecycle import run_all
 

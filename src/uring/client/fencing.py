@@ -35,7 +35,7 @@ class FencedKey:
     """The base class for resources that are held through a key, such as locks and partitions."""
 
     token: int = field(default=0, init=False)
-    """The fencing token: a number greater than any previous holder's, or 0 if not held."""
+    """The fencing token, which increases with each new holder, or 0 if the lock is not held."""
     _calls: KeyCalls = field(init=False)
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
@@ -60,7 +60,7 @@ class FencedKey:
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A transaction condition that holds only while this process is still the holder.
+        """A transaction condition that is met only while this object's fencing token is valid.
 
         Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
         """
@@ -86,10 +86,10 @@ class FencedKey:
         return waiter
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until this process no longer holds the lock, partition or run.
+        """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
-        Returns True once it is lost or released, in which case your work must stop.  Returns False
-        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
+        Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
+        there is no timeout.
         """
         timeout = check_timeout("timeout", timeout)
         return await self._changed.until(lambda: not self.is_held, timeout)
@@ -99,11 +99,11 @@ class FencedKey:
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run a transaction, provided that this process is still the holder.
+        """Run a transaction only if this object's fencing token is still valid.
 
-        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
-        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
-        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        The operations in ``then`` run if all conditions in ``compare`` are met.  Returns a
+        :class:`TxnResult`.  If the token is no longer valid, nothing is written and LockLost is
+        raised.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
         :attr:`fence` in its conditions.
         """
         if not self.token:
@@ -119,10 +119,10 @@ class FencedKey:
         return TxnResult(False, done.revision, ())
 
     async def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, provided that this process is still the holder.
+        """Store ``value`` under ``key`` only if this object's fencing token is still valid.
 
-        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
-        the holder.
+        Returns the new revision.  If the token is no longer valid, nothing is written and LockLost
+        is raised.
         """
         return (await self.txn(then=[put_op(key, value)])).revision
 
@@ -163,9 +163,9 @@ class FencedKey:
     async def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
-        this method always waits for the thread to finish.  ``function`` should therefore check
-        :attr:`is_held` regularly, and return once it is False.
+        Raises LockLost if :attr:`is_held` is False before the call, or becomes False during it.
+        Threads cannot be cancelled, so this method always waits for the thread to finish.
+        ``function`` should therefore check :attr:`is_held` regularly, and return once it is False.
         """
         self._runtime.check_blocking(function)
         self._require_held()

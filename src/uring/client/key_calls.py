@@ -139,7 +139,10 @@ class KeyCalls:
         return Swap(stored=False, current=None if answer.data is None else from_json(answer.data))
 
     async def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Return ``key`` as an :class:`Item`, or None; an alias for ``get(key, detail=True)``."""
+        """Return the :class:`Item` for ``key``, or None if the key does not exist.
+
+        This is an alias for ``get(key, detail=True)``.
+        """
         return await self.get(key, stale=stale, revision=revision, detail=True)
 
     async def store(
@@ -155,7 +158,7 @@ class KeyCalls:
         return await self.put(key, value, revision=revision, absent=absent, lease=lease)
 
     async def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Delete ``key``, and return its previous value or None; an alias for :meth:`delete`."""
+        """Delete ``key``, and return its previous value.  This is an alias for :meth:`delete`."""
         return await self.delete(key, revision=revision)
 
     async def page(
@@ -204,12 +207,12 @@ class KeyCalls:
         """Run an atomic transaction, and return a :class:`TxnResult`.
 
         :param compare: The conditions to check, each built with :func:`compare`.
-        :param then: The operations to run if every condition holds, each built with :func:`put_op`,
-            :func:`get_op` or :func:`delete_op`.
+        :param then: The operations to run if every condition is met, each built with
+            :func:`put_op`, :func:`get_op` or :func:`delete_op`.
         :param otherwise: The operations to run if any condition fails.
         :param repeatable: Pass True if running the transaction twice is harmless, so that the
-            client can always retry it.  This matters only on etcd.  There, uring detects duplicates
-            by adding an operation, which does not fit into a very large transaction.
+            client can always retry it.  This matters only for very large transactions on etcd,
+            which have no room for the extra operation that uring adds to detect duplicates.
         """
         from uring.client.results import parse_txn
 
@@ -254,7 +257,7 @@ class KeyCalls:
         return list(map(key_from_json, field(await self._on_lease("Lease", lease), "keys")))
 
     async def lease_ttl(self, lease: int) -> float:
-        """Return the TTL that ``lease`` was granted with, in seconds, not its remaining time.
+        """Return the original TTL of ``lease`` in seconds.  This is not its remaining time.
 
         Raises NotFound if the lease has expired.
         """

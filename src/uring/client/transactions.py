@@ -18,7 +18,7 @@ _OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operat
 def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:
     """Build a condition for the ``compare`` list of a transaction.
 
-    For example, ``compare("a", "created", 0)`` holds if the key "a" does not exist.
+    For example, ``compare("a", "created", 0)`` is true if the key "a" does not exist.
 
     :param target: Which property of ``key`` to test: its "value", its "lease", the "revision" of
         its last change, or the revision at which it was "created".  If the key does not exist, its

@@ -56,7 +56,7 @@ class Assignment(FencedKey):
 
     @property
     def fences(self) -> list[dict[str, Any]]:
-        """The transaction conditions that hold only while this worker still owns the item.
+        """The transaction conditions that are met only while this worker still owns the item.
 
         Add them to the ``compare`` list of the client's ``txn`` to guard your own transactions.
         """

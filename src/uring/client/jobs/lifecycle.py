@@ -46,7 +46,7 @@ class Service:
         return self._is_stopping
 
     def stop(self) -> None:
-        """Stop starting new runs in this process.  Jobs that are already running can finish."""
+        """Stop this worker gracefully: running jobs can finish, but no new ones start."""
         self._is_stopping = True
         if self._job is not None:
             self._job.is_stopping = True

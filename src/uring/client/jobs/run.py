@@ -28,8 +28,8 @@ RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 class Run(FencedKey):
     """One attempt to run a scheduled job or timer, passed to the job as its argument.
 
-    The process holds the run like a lock, and can lose it, for example by exceeding the time limit.
-    A long job should check :attr:`is_held`, and stop once it is False.
+    An attempt can be cut short, for example if it exceeds its time limit or the worker's lease
+    expires.  A long job should check :attr:`is_held`, and stop once it is False.
     """
 
     _context: Context
@@ -81,7 +81,7 @@ class Run(FencedKey):
 
     @property
     def is_held(self) -> bool:
-        """Whether this process still holds the run.
+        """Whether this attempt may continue.
 
         The value becomes False before another attempt can start.  You can read it from any thread.
         """
@@ -94,10 +94,11 @@ class Run(FencedKey):
         compare: Sequence[Mapping[str, Any]] = (),
         then: Sequence[Mapping[str, Any]] = (),
     ) -> TxnResult:
-        """Run a transaction, provided that this process still holds the run.
+        """Run a transaction only if this attempt's fencing token is still valid.
 
-        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
-        :class:`TxnResult`.  Raises LockLost, and writes nothing, if the run is no longer held.
+        The operations in ``then`` run if all conditions in ``compare`` are met.  Returns a
+        :class:`TxnResult`.  If the token is no longer valid, nothing is written and LockLost is
+        raised.
         """
         if self._lease is None:
             return await self._context.calls.txn(compare, then)

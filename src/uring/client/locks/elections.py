@@ -84,10 +84,9 @@ class Election:
     ttl: float = field(converter=check_ttl)
     """The lease's TTL: if the leader dies, a new one is elected within this many seconds."""
     witness: bool | None = None
-    """Whether a helper process gives up the leadership as soon as this process dies.  If None,
-    :meth:`run` uses the helper, but :meth:`campaign` does not.
+    """Whether a helper process gives up the leadership as soon as this process dies.
 
-    None means that :meth:`run` uses the helper and :meth:`campaign` does not.
+    If None, :meth:`run` uses the helper, but :meth:`campaign` does not.
     """
     _running: Task[None] | None = field(default=None, init=False)
     _candidacy: Leadership | None = field(default=None, init=False)

@@ -133,8 +133,8 @@ class Lock(FencedKey):
     async def acquire(self) -> int:
         """Wait for the lock, and return its fencing token.
 
-        If the call fails or is cancelled, any key that it leaves in the queue expires within
-        ``ttl`` seconds.  The possible errors are:
+        If the call fails or is cancelled, this process loses its place in the queue within ``ttl``
+        seconds.  The possible errors are:
 
         - LockTimeout, if the lock is still taken after ``wait`` seconds.
         - LockUnavailable, a subclass of LockTimeout, if no node responded in that time.

@@ -38,7 +38,7 @@ class Partition(FencedKey):
     count: int
     """The total number of partitions in the set."""
     token: int
-    """The fencing token: a number greater than any previous owner's."""
+    """The fencing token, which increases each time the partition gets a new owner."""
     _is_valid: Callable[[], bool]
     """Tells whether the lease of the worker is certainly valid."""
     _check_lease: Callable[[], None]
@@ -57,8 +57,6 @@ class Partition(FencedKey):
     """How many seconds ``work`` may take to stop before this process is killed.
 
     If None, the process is never killed.
-
-    None means that the process is never killed.
     """
     next: str | None = field(default=None, init=False)
     """The name of the partition's next owner, if known."""

@@ -73,7 +73,7 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
 
     @property
     def next(self) -> int | None:
-        """The next revision to be read.  Pass it as ``start`` to resume in a new watch."""
+        """The next revision to be read.  To resume, pass it as ``start`` to a new watch."""
         return self._get(lambda: self._core.next)
 
     @property
@@ -116,7 +116,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def token(self) -> int:
-        """The fencing token: a number greater than any previous holder's, or 0 if not held."""
+        """The fencing token, which increases with each new holder, or 0 if the lock is not held."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -140,46 +140,46 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A transaction condition that holds only while this process is still the holder.
+        """A transaction condition that is met only while this object's fencing token is valid.
 
         Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
         """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until this process no longer holds the lock, partition or run.
+        """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
-        Returns True once it is lost or released, in which case your work must stop.  Returns False
-        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
+        Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
+        there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run a transaction, provided that this process is still the holder.
+        """Run a transaction only if this object's fencing token is still valid.
 
-        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
-        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
-        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        The operations in ``then`` run if all conditions in ``compare`` are met.  Returns a
+        :class:`TxnResult`.  If the token is no longer valid, nothing is written and LockLost is
+        raised.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
         :attr:`fence` in its conditions.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, provided that this process is still the holder.
+        """Store ``value`` under ``key`` only if this object's fencing token is still valid.
 
-        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
-        the holder.
+        Returns the new revision.  If the token is no longer valid, nothing is written and LockLost
+        is raised.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
-        this method always waits for the thread to finish.  ``function`` should therefore check
-        :attr:`is_held` regularly, and return once it is False.
+        Raises LockLost if :attr:`is_held` is False before the call, or becomes False during it.
+        Threads cannot be cancelled, so this method always waits for the thread to finish.
+        ``function`` should therefore check :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -230,8 +230,8 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
     def acquire(self) -> int:
         """Wait for the lock, and return its fencing token.
 
-        If the call fails or is cancelled, any key that it leaves in the queue expires within
-        ``ttl`` seconds.  The possible errors are:
+        If the call fails or is cancelled, this process loses its place in the queue within ``ttl``
+        seconds.  The possible errors are:
 
         - LockTimeout, if the lock is still taken after ``wait`` seconds.
         - LockUnavailable, a subclass of LockTimeout, if no node responded in that time.
@@ -296,10 +296,9 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
 
     @property
     def witness(self) -> bool | None:
-        """Whether a helper process gives up the leadership as soon as this process dies.  If None,
-        :meth:`run` uses the helper, but :meth:`campaign` does not.
+        """Whether a helper process gives up the leadership as soon as this process dies.
 
-        None means that :meth:`run` uses the helper and :meth:`campaign` does not.
+        If None, :meth:`run` uses the helper, but :meth:`campaign` does not.
         """
         return self._get(lambda: self._core.witness)
 
@@ -357,7 +356,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def token(self) -> int:
-        """The fencing token: a number greater than any previous owner's."""
+        """The fencing token, which increases each time the partition gets a new owner."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -380,46 +379,46 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A transaction condition that holds only while this process is still the holder.
+        """A transaction condition that is met only while this object's fencing token is valid.
 
         Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
         """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until this process no longer holds the lock, partition or run.
+        """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
-        Returns True once it is lost or released, in which case your work must stop.  Returns False
-        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
+        Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
+        there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run a transaction, provided that this process is still the holder.
+        """Run a transaction only if this object's fencing token is still valid.
 
-        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
-        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
-        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        The operations in ``then`` run if all conditions in ``compare`` are met.  Returns a
+        :class:`TxnResult`.  If the token is no longer valid, nothing is written and LockLost is
+        raised.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
         :attr:`fence` in its conditions.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, provided that this process is still the holder.
+        """Store ``value`` under ``key`` only if this object's fencing token is still valid.
 
-        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
-        the holder.
+        Returns the new revision.  If the token is no longer valid, nothing is written and LockLost
+        is raised.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
-        this method always waits for the thread to finish.  ``function`` should therefore check
-        :attr:`is_held` regularly, and return once it is False.
+        Raises LockLost if :attr:`is_held` is False before the call, or becomes False during it.
+        Threads cannot be cancelled, so this method always waits for the thread to finish.
+        ``function`` should therefore check :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -443,8 +442,6 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         """How many seconds ``work`` may take to stop before this process is killed.
 
         If None, the process is never killed.
-
-        None means that the process is never killed.
         """
         return self._get(lambda: self._core.stop_within)
 
@@ -614,7 +611,7 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def token(self) -> int:
-        """The fencing token: a number greater than any previous holder's, or 0 if not held."""
+        """The fencing token, which increases with each new holder, or 0 if the lock is not held."""
         return self._get(lambda: self._core.token)
 
     @property
@@ -645,39 +642,39 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until this process no longer holds the lock, partition or run.
+        """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
-        Returns True once it is lost or released, in which case your work must stop.  Returns False
-        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
+        Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
+        there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run a transaction, provided that this process is still the holder.
+        """Run a transaction only if this object's fencing token is still valid.
 
-        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
-        :class:`TxnResult`.  Raises LockLost, and writes nothing, if this process is no longer the
-        holder.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
+        The operations in ``then`` run if all conditions in ``compare`` are met.  Returns a
+        :class:`TxnResult`.  If the token is no longer valid, nothing is written and LockLost is
+        raised.  If you need an ``otherwise`` branch, call the client's ``txn`` and include
         :attr:`fence` in its conditions.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, provided that this process is still the holder.
+        """Store ``value`` under ``key`` only if this object's fencing token is still valid.
 
-        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
-        the holder.
+        Returns the new revision.  If the token is no longer valid, nothing is written and LockLost
+        is raised.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
-        this method always waits for the thread to finish.  ``function`` should therefore check
-        :attr:`is_held` regularly, and return once it is False.
+        Raises LockLost if :attr:`is_held` is False before the call, or becomes False during it.
+        Threads cannot be cancelled, so this method always waits for the thread to finish.
+        ``function`` should therefore check :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -693,7 +690,7 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
 
     @property
     def fences(self) -> list[dict[str, Any]]:
-        """The transaction conditions that hold only while this worker still owns the item.
+        """The transaction conditions that are met only while this worker still owns the item.
 
         Add them to the ``compare`` list of the client's ``txn`` to guard your own transactions.
         """
@@ -848,8 +845,8 @@ class Group(Facade, core="uring.client.groups.Group"):
 class Run(Facade, core="uring.client.jobs.run.Run"):
     """One attempt to run a scheduled job or timer, passed to the job as its argument.
 
-    The process holds the run like a lock, and can lose it, for example by exceeding the time limit.
-    A long job should check :attr:`is_held`, and stop once it is False.
+    An attempt can be cut short, for example if it exceeds its time limit or the worker's lease
+    expires.  A long job should check :attr:`is_held`, and stop once it is False.
     """
 
     _core: CoreRun
@@ -861,7 +858,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def is_held(self) -> bool:
-        """Whether this process still holds the run.
+        """Whether this attempt may continue.
 
         The value becomes False before another attempt can start.  You can read it from any thread.
         """
@@ -879,44 +876,45 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
 
     @property
     def fence(self) -> dict[str, Any]:
-        """A transaction condition that holds only while this process is still the holder.
+        """A transaction condition that is met only while this object's fencing token is valid.
 
         Add it to the ``compare`` list of the client's ``txn`` to guard your own transactions.
         """
         return self._get(lambda: self._core.fence)
 
     def wait_lost(self, timeout: float | None = None) -> bool:
-        """Wait until this process no longer holds the lock, partition or run.
+        """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
-        Returns True once it is lost or released, in which case your work must stop.  Returns False
-        if it is still held after ``timeout`` seconds.  By default, there is no timeout.
+        Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
+        there is no timeout.
         """
         return self._wait(self._core.wait_lost, timeout)
 
     def txn(
         self, compare: Sequence[Mapping[str, Any]] = (), then: Sequence[Mapping[str, Any]] = ()
     ) -> TxnResult:
-        """Run a transaction, provided that this process still holds the run.
+        """Run a transaction only if this attempt's fencing token is still valid.
 
-        The operations in ``then`` run if all conditions in ``compare`` hold.  Returns a
-        :class:`TxnResult`.  Raises LockLost, and writes nothing, if the run is no longer held.
+        The operations in ``then`` run if all conditions in ``compare`` are met.  Returns a
+        :class:`TxnResult`.  If the token is no longer valid, nothing is written and LockLost is
+        raised.
         """
         return self._wait(self._core.txn, compare, then)
 
     def put(self, key: str, value: Value) -> int:
-        """Store ``value`` under ``key``, provided that this process is still the holder.
+        """Store ``value`` under ``key`` only if this object's fencing token is still valid.
 
-        Returns the new revision.  Raises LockLost, and writes nothing, if this process is no longer
-        the holder.
+        Returns the new revision.  If the token is no longer valid, nothing is written and LockLost
+        is raised.
         """
         return self._wait(self._core.put, key, value)
 
     def to_thread(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Call the blocking ``function`` in a separate thread, and return its result.
 
-        Raises LockLost if this process is no longer the holder.  Threads cannot be cancelled, so
-        this method always waits for the thread to finish.  ``function`` should therefore check
-        :attr:`is_held` regularly, and return once it is False.
+        Raises LockLost if :attr:`is_held` is False before the call, or becomes False during it.
+        Threads cannot be cancelled, so this method always waits for the thread to finish.
+        ``function`` should therefore check :attr:`is_held` regularly, and return once it is False.
         """
         return self._wait(self._core.to_thread, function, *args, **kwargs)
 
@@ -979,7 +977,7 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         return self._get(lambda: self._core.is_stopping)
 
     def stop(self) -> None:
-        """Stop starting new runs in this process.  Jobs that are already running can finish."""
+        """Stop this worker gracefully: running jobs can finish, but no new ones start."""
         self._call(self._core.stop)
 
     def run(self, job: Callable[[Run], JobResult]) -> None:
@@ -1072,7 +1070,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         return self._get(lambda: self._core.is_stopping)
 
     def stop(self) -> None:
-        """Stop starting new runs in this process.  Jobs that are already running can finish."""
+        """Stop this worker gracefully: running jobs can finish, but no new ones start."""
         self._call(self._core.stop)
 
     def set(
@@ -1193,11 +1191,11 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         :param max_attempts: Give up on a run after this many attempts, including attempts that
             crashed the process.  By default, crashed runs are retried indefinitely.
         :param time_limit: How many seconds an attempt may take before it counts as failed.
-        :param on_stuck: Pass "kill" to kill the process if a job keeps running after exceeding
-            ``time_limit`` or losing its run.
-        :param backoff: The first and the longest delay between retries in seconds, such as
-            ``(5, 3600)``.  You can also pass a function that takes the number of failures and
-            returns the delay.
+        :param on_stuck: Pass "kill" to kill the process if a job keeps running after it was told to
+            stop, for example because it exceeded ``time_limit``.
+        :param backoff: The initial and maximum delay between retries, in seconds, such as ``(5,
+            3600)``.  You can also pass a function that takes the number of failures and returns the
+            delay.
         """
         self._wait(
             self._core.run,
@@ -1694,7 +1692,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.cas, key, check, store)
 
     def look(self, key: str, *, stale: bool = False, revision: int = 0) -> Item | None:
-        """Return ``key`` as an :class:`Item`, or None; an alias for ``get(key, detail=True)``."""
+        """Return the :class:`Item` for ``key``, or None if the key does not exist.
+
+        This is an alias for ``get(key, detail=True)``.
+        """
         return self._wait(self._core.look, key, stale=stale, revision=revision)
 
     def store(
@@ -1712,7 +1713,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         )
 
     def remove(self, key: str, *, revision: int | None = None) -> Value | None:
-        """Delete ``key``, and return its previous value or None; an alias for :meth:`delete`."""
+        """Delete ``key``, and return its previous value.  This is an alias for :meth:`delete`."""
         return self._wait(self._core.remove, key, revision=revision)
 
     def page(
@@ -1746,12 +1747,12 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Run an atomic transaction, and return a :class:`TxnResult`.
 
         :param compare: The conditions to check, each built with :func:`compare`.
-        :param then: The operations to run if every condition holds, each built with :func:`put_op`,
-            :func:`get_op` or :func:`delete_op`.
+        :param then: The operations to run if every condition is met, each built with
+            :func:`put_op`, :func:`get_op` or :func:`delete_op`.
         :param otherwise: The operations to run if any condition fails.
         :param repeatable: Pass True if running the transaction twice is harmless, so that the
-            client can always retry it.  This matters only on etcd.  There, uring detects duplicates
-            by adding an operation, which does not fit into a very large transaction.
+            client can always retry it.  This matters only for very large transactions on etcd,
+            which have no room for the extra operation that uring adds to detect duplicates.
         """
         return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
@@ -1776,7 +1777,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.lease_keys, lease)
 
     def lease_ttl(self, lease: int) -> float:
-        """Return the TTL that ``lease`` was granted with, in seconds, not its remaining time.
+        """Return the original TTL of ``lease`` in seconds.  This is not its remaining time.
 
         Raises NotFound if the lease has expired.
         """
@@ -1968,9 +1969,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param max_attempts: Give up on a run after this many attempts, including attempts that
             crashed the process.  By default, crashed runs are retried indefinitely.
         :param time_limit: How many seconds an attempt may take before it counts as failed.
-        :param on_stuck: Pass "kill" to kill the process if its job keeps running after exceeding
-            ``time_limit`` or losing the run.
-        :param backoff: The first and the longest delay between retries, in seconds.  For example,
+        :param on_stuck: Pass "kill" to kill the process if its job keeps running after it was told
+            to stop, for example because it exceeded ``time_limit``.
+        :param backoff: The initial and maximum delay between retries, in seconds.  For example,
             ``(5, 3600)`` waits about 5, 10 and 20 seconds, and so on up to an hour.  You can also
             pass a function that takes the number of failures and returns the delay.
         """
@@ -2007,9 +2008,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def run_schedules(self) -> None:
         """Wait until all schedules and timer sets running in the background have stopped.
 
-        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, the
-        running jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs
-        are interrupted instead, and other processes retry them.
+        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, running
+        jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs are
+        interrupted instead, and other processes retry them.
         """
         self._wait(self._core.run_schedules)
 

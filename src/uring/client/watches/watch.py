@@ -83,7 +83,7 @@ class Watch(Subscription[News]):
     prefix: str = ""
     """The prefix of the keys being watched."""
     next: int | None = None
-    """The next revision to be read.  Pass it as ``start`` to resume in a new watch."""
+    """The next revision to be read.  To resume, pass it as ``start`` to a new watch."""
     _snapshot: bool = False
     _next: int | None = field(init=False)
     """The revision after the news that were received; the next subscription resumes there."""

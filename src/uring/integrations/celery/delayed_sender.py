@@ -43,7 +43,7 @@ class DelayedSender:
 
     @contextmanager
     def stopping(self) -> Iterator[None]:
-        """Stop claiming tasks on entry, and wait on exit for the tasks that are being sent."""
+        """Stop claiming tasks.  When the block exits, wait until the current tasks are sent."""
         self._is_stopping, deadline = True, time.monotonic() + STOP_SECONDS
         if self._timers is not None:
             self._timers.stop()

@@ -55,9 +55,9 @@ class UringMixin(_Base):
             return super().run(result)
 
     def apply_timer_changes(self) -> None:
-        """Apply, in order, the timer ``set`` and ``cancel`` calls that are waiting for a commit.
+        """Apply the pending timer changes in order, as if the test's transaction had committed.
 
-        Those calls would otherwise never take effect, because TestCase never commits.
+        The changes would otherwise never take effect, because TestCase never commits.
         """
         apply_timer_changes()
 

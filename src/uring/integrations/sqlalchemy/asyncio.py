@@ -33,7 +33,7 @@ F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 
 
 class AsyncDatabase:
-    """Ties timers, jobs and locks to database transactions; the asyncio form of :class:`Database`.
+    """The asyncio version of :class:`Database`, which ties timers and jobs to transactions.
 
     Jobs must be ``async def`` functions.  To run the registered jobs, await :meth:`run`, or use
     ``async with database:`` to run them in the background.
@@ -140,7 +140,7 @@ class AsyncDatabase:
         await greenlet_spawn(self._worker.run)
 
     def stop(self) -> None:
-        """Stop starting new runs in this process.  Jobs that are already running can finish."""
+        """Stop this worker gracefully: running jobs can finish, but no new ones start."""
         self._worker.stop()
 
     async def __aenter__(self) -> Self:

@@ -131,7 +131,7 @@ class Database:
         self._worker.run()
 
     def stop(self) -> None:
-        """Stop starting new runs in this process.  Jobs that are already running can finish."""
+        """Stop this worker gracefully: running jobs can finish, but no new ones start."""
         self._worker.stop()
 
     def __enter__(self) -> Self:

@@ -218,11 +218,11 @@ class Timers(Service):
         :param max_attempts: Give up on a run after this many attempts, including attempts that
             crashed the process.  By default, crashed runs are retried indefinitely.
         :param time_limit: How many seconds an attempt may take before it counts as failed.
-        :param on_stuck: Pass "kill" to kill the process if a job keeps running after exceeding
-            ``time_limit`` or losing its run.
-        :param backoff: The first and the longest delay between retries in seconds, such as
-            ``(5, 3600)``.  You can also pass a function that takes the number of failures and
-            returns the delay.
+        :param on_stuck: Pass "kill" to kill the process if a job keeps running after it was told to
+            stop, for example because it exceeded ``time_limit``.
+        :param backoff: The initial and maximum delay between retries, in seconds, such as ``(5,
+            3600)``.  You can also pass a function that takes the number of failures and returns the
+            delay.
         """
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
         await self._run(partial(self._begin, job, concurrency, options))

@@ -59,7 +59,7 @@ class Term:
     def continues(self) -> bool:
         """Return whether this beat is still active.
 
-        A beat that stops calling this method is considered to be hanging.
+        If the beat stops calling this method, it is assumed to have hung.
         """
         self._progress_at = time.monotonic()
         _check_clock(self._clock)
