@@ -10,6 +10,7 @@ from tests.selection import slow
 from tests.support.simulated_process import Process
 from uring.client import put_op
 from uring.client.assignments import follower
+from uring.client.assignments.error_store import RETRY_SECONDS, ErrorStore
 from uring.client.assignments.runner import RECOVERED_SECONDS, RETURNED, STUCK, STUCK_SECONDS
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
@@ -63,6 +64,21 @@ class FailingWorkTests(AssignmentsTestCase):
         self.assertEqual(self.error_of("acme"), RETURNED)
         self.pass_time(RECOVERED_SECONDS)
         self.assertIsNone(self.error_of("acme"))
+
+    def test_error_is_stored_after_a_transient_failure(self):
+        """The item is reported only once, so only a retry of the write can store its error."""
+
+        async def unavailable(*args):
+            raise Unavailable("no leader")
+
+        outage = self.patch(ErrorStore, "_write", unavailable)
+        self.behaviours["acme"] = lambda item: self.behaviours.clear() or succeed(None)
+        self.begin("a", count=1)
+        self.add("acme")
+        self.assertIsNone(self.error_of("acme"))
+        outage.restore()
+        self.pass_time(RETRY_SECONDS)
+        self.assertEqual(self.error_of("acme"), RETURNED)
 
     def test_new_data_ends_the_backoff_and_removal_leaves_no_key(self):
         self.behaviours["acme"] = lambda item: Deferred() if item.data else succeed(None)

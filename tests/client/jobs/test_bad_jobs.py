@@ -16,9 +16,10 @@ from uring.client.jobs import execution as job_module
 from uring.client.jobs.batching import Writer
 from uring.client.jobs.schedules import runner
 from uring.client.jobs.schedules.claim_order import STAND_INS_MAX
+from uring.errors import Forbidden, Unavailable
 from uring.recipes.due_times import Timetable
 from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
-from uring.recipes.schedules.keys import CRASHES, RUN, STATE
+from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
 from uring.recipes.schedules.state import Attempt, State, encode
 
 CRASH, HANG, SLEEP = "crash", "hang", "sleep"
@@ -291,6 +292,31 @@ class EndingTests(FleetTestCase):
         self.failureResultOf(running, CancelledError)
         self.assertEqual([each.process for each in self.starts], [process, other])
 
+    def test_cancelled_worker_task_tells_its_job_to_stop_and_waits_for_it(self):
+        """asyncio cancels the task directly when its loop ends."""
+        runs, cleanup = [], Deferred()
+
+        async def job(run):
+            runs.append(run)
+            try:
+                await Deferred()
+            finally:
+                await cleanup
+
+        schedule = self.process().client.schedule("job", every=1)
+        running = Deferred.fromCoroutine(schedule.run(job))
+        self.clock.run_for(1.5)
+        schedule._serving.cancel()
+        self.clock.run_for(1)
+        self.assertFalse(runs[0].is_held)
+        self.assertIn("its process is stopping", str(runs[0]._loss))
+        self.assertNoResult(running)
+        self.assertEqual(self.keys(RUN), [RUN + "job"])
+        cleanup.callback(None)
+        self.clock.run_for(1)
+        self.failureResultOf(running, CancelledError)
+        self.assertEqual(self.keys(RUN), [])
+
     def test_triggered_at_a_due_time(self):
         process = self.process()
         process.client.schedule("job", every=1).start(self.job(process))
@@ -299,6 +325,94 @@ class EndingTests(FleetTestCase):
         self.put(STATE + "job", encode(state.trigger(1000)))
         self.clock.run_for(1)
         self.assertEqual(len({each.run.id for each in self.starts}), 2)
+
+
+class FailingWriteTests(FleetTestCase):
+    """A process cannot write the keys of its schedule, while another schedule renews its lease."""
+
+    TTL = 2
+
+    def setUp(self):
+        super().setUp()
+        self.first, self.error = self.process(), None
+        write = Writer.write
+
+        async def failing_write(writer, *args):
+            if self.error and writer._runtime is self.first.client._context.runtime:
+                raise self.error
+            return await write(writer, *args)
+
+        self.patch(Writer, "write", failing_write)
+        self.first.client.schedule("other", "@yearly", ttl=self.TTL).start(self.job(self.first))
+        self.schedule = self.first.client.schedule("job", every=10, ttl=self.TTL)
+        self.clock.run_for(1)
+
+    def run_schedule(self):
+        return Deferred.fromCoroutine(self.schedule.run(self.job(self.first, 1)))
+
+    def fail_during_a_run(self, error):
+        """Start a second process, and fail the writes of the first from the middle of its run."""
+        running = self.run_schedule()
+        self.clock.run_for(9.5)
+        self.second, self.error = self.process(), error
+        self.second.client.schedule("job", every=10).start(self.job(self.second))
+        return running
+
+    def assertTakenOver(self):
+        found = [(each.process, each.run.attempt) for each in self.starts]
+        self.assertEqual(found, [(self.first, 1), (self.second, 2)])
+
+    def test_stopping_process_gives_up_a_run_that_it_cannot_record_for_a_ttl(self):
+        running = self.fail_during_a_run(Unavailable("no leader"))
+        self.schedule.stop()
+        self.clock.run_for(self.TTL)
+        self.assertNoResult(running)
+        self.assertEqual(len(self.starts), 1)
+        self.clock.run_for(self.TTL)
+        self.successResultOf(running)
+        self.assertTakenOver()
+
+    def test_cancelled_process_gives_up_a_run_that_it_cannot_hand_over(self):
+        running = self.fail_during_a_run(Unavailable("no leader"))
+        running.cancel()
+        self.clock.run_for(2 * self.TTL)
+        self.failureResultOf(running, CancelledError)
+        self.assertTakenOver()
+
+    def test_process_that_is_not_stopping_keeps_its_run_until_it_is_recorded(self):
+        self.fail_during_a_run(Unavailable("no leader"))
+        self.clock.run_for(3 * self.TTL)
+        self.error = None
+        self.clock.run_for(1)
+        self.assertEqual((len(self.starts), [it.error for it in self.history("job")]), (1, [None]))
+
+    def test_run_that_cannot_be_recorded_after_a_permanent_error_is_given_up(self):
+        running = self.fail_during_a_run(Forbidden("read-only token"))
+        self.clock.run_for(2 * self.TTL)
+        self.failureResultOf(running, Forbidden)
+        self.assertTakenOver()
+
+    def test_claim_is_not_retried_with_a_lost_lease(self):
+        """The cluster would refuse such a claim forever, so the schedule would never run again."""
+        self.run_schedule()
+        self.clock.run_for(1)
+        self.error = Unavailable("no leader")
+        self.clock.run_for(9)
+        (worker,) = self.done(self.admin.client.page(WORKER)).items
+        self.done(self.admin.client.revoke(worker.lease))
+        self.clock.run_for(1)
+        self.error = None
+        self.clock.run_for(1)
+        self.assertEqual(self.dues("job"), [10])
+
+    def test_schedule_runs_after_a_transient_error_in_storing_its_state(self):
+        self.error = Unavailable("no leader")
+        running = self.run_schedule()
+        self.clock.run_for(2)
+        self.error = None
+        self.clock.run_for(8)
+        self.assertNoResult(running)
+        self.assertEqual(self.dues("job"), [10])
 
 
 class EarlyClaimTests(FleetTestCase):

@@ -11,6 +11,7 @@ from twisted.logger import LogLevel, formatEvent, globalLogPublisher
 
 from tests.client.jobs.test_bad_jobs import CRASH, SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from uring.client.configuration import TIMEOUT_SECONDS
 from uring.client.jobs.timers import due_queue
 from uring.client.jobs.timers.changes import as_operations
 from uring.errors import Unavailable
@@ -119,6 +120,47 @@ class UnusableRecordTests(LoggingTestCase):
         self.put(STATE + "a", "foreign")
         self.clock.run_for(6)
         self.assertEqual([each.error for each in self.history("b")], [None])
+
+    def test_schedule_with_a_foreign_state_runs_once_the_state_is_repaired(self):
+        process = self.process()
+        process.client.schedule("job", every=10).start(self.job(process))
+        self.clock.run_for(1)
+        state = self.done(self.admin.client.get(STATE + "job"))
+        self.put(STATE + "job", "foreign")
+        self.clock.run_for(10)
+        self.assertEqual(self.starts, [])
+        self.assertLogged("job cannot run")
+        self.put(STATE + "job", state)
+        self.clock.run_for(1)
+        self.assertEqual(self.dues("job"), [10])
+
+
+class TransientErrorTests(LoggingTestCase):
+    """Each fault lasts until the client's own retries of a request have run out."""
+
+    def test_worker_that_starts_during_an_outage_stores_keep_and_runs_timers(self):
+        self.set("a", after=0)
+        process = self.process()
+        process.cut_off(2 * TIMEOUT_SECONDS)
+        process.client.timers("set", keep=100).start(self.job(process))
+        self.clock.run_for(3 * TIMEOUT_SECONDS)
+        self.assertEqual(
+            [each.outcome for each in self.done(self.timers.history("a"))], ["succeeded"]
+        )
+
+    def test_timer_of_a_killed_worker_restarts_after_a_failed_search_for_its_claim(self):
+        first = self.worker(100)
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        second = self.worker()
+        self.clock.run_for(1)
+        second.loses_answer = lambda: self.cluster.asked[-1] == "List"
+        first.kill()
+        self.clock.run_for(2 * TIMEOUT_SECONDS)
+        self.assertEqual([each.process for each in self.starts], [first])
+        second.loses_answer = lambda: False
+        self.clock.run_for(2)
+        self.assertEqual([each.process for each in self.starts], [first, second])
 
 
 class BusyTimerTests(LoggingTestCase):

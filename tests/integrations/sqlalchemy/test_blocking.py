@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from alembic.autogenerate import compare_metadata, produce_migrations, render_python_code
 from alembic.migration import MigrationContext
 from sqlalchemy import MetaData, create_engine, text
-from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.exc import InvalidRequestError, OperationalError
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCase, Effect
@@ -15,6 +15,8 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, LockLost, LockTimeout, Snooze
 from uring.client.sync import Client
+from uring.integrations.sql import outbox_sweeper
+from uring.integrations.sql.outbox_table import OutboxTable
 from uring.integrations.sqlalchemy import Database
 
 DUE = datetime(2030, 1, 1, 3, tzinfo=UTC)
@@ -80,6 +82,41 @@ class SqliteTests(DatabaseTestCase):
         finally:
             self.database.stop()
         running.result(WAIT_SECONDS)
+
+    def test_worker_warns_once_about_database_errors_and_keeps_relaying(self):
+        errors = [OperationalError("SELECT", {}, OSError("connection lost")) for _ in range(3)]
+        claim_leftovers = OutboxTable.claim_leftovers
+
+        def claim_or_fail(table):
+            if errors:
+                raise errors.pop()
+            return claim_leftovers(table)
+
+        self.patch(OutboxTable, "claim_leftovers", claim_or_fail)
+        self.patch(outbox_sweeper, "SWEEP_SECONDS", 0.1)
+        self.leave_behind(self.timers.set, "a", after=60)
+        with self.assertLogs("uring.sqlalchemy", "WARNING") as logs, self.database:
+            wait_until(self.stored)
+        (warning,) = logs.output
+        self.assertIn("connection lost", warning)
+
+    def test_set_that_the_token_may_not_write_does_not_block_other_sets(self):
+        """There are many such sets, because each database returns the rows in its own order."""
+        names = [*"abcde", "reminders", *"vwxyz"]
+
+        def set_timers(session):
+            for name in names:
+                self.database.timers(name).set(session, "a", after=60)
+
+        self.leave_behind(set_timers)
+        with self.engine.begin() as connection:  # so that all rows are in the first batch
+            connection.execute(text("UPDATE uring_outbox SET created = created - 5000"))
+        admin = self.enterContext(Client(token=self.client.add_token("admin")["token"]))
+        token = admin.add_token("write", "worker", ["timers/reminders/"])["token"]
+        database = Database(self.enterContext(Client(token=token)), self.sessions, Base.metadata)
+        with self.assertLogs("uring.sqlalchemy", "WARNING") as logs, database:
+            wait_until(lambda: logs.output and database.backlog().size < len(names))
+        self.assertIsNotNone(admin.timers("reminders").get("a"))
 
     def test_commit_succeeds_during_an_outage(self):
         with self.node.unreachable(), self.sessions.begin() as session:
