@@ -1,6 +1,9 @@
-"""Programs that use etcd, tried with uring and with etcd itself.
+"""Tests that run etcd's client programs against both uring and etcd.
 
-They need programs that the project does not install, so they run only by ``tox -e etcd-clients``.
+The project does not install these programs, so the tests run only with ``tox -e etcd-clients``.
+
+The 13 Kubernetes checks cover mutual TLS, conflicts, paginated and large lists, watches, cached
+reads, expiring events, compaction and a killed leader.
 """
 
 from tests.support.etcd import running_etcd

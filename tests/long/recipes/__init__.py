@@ -1,4 +1,17 @@
-"""Schedules, timers, locks and elections in real processes that are killed: ``tox -e recipes``."""
+"""Tests of the recipes in real processes that are killed: ``tox -e recipes``.
+
+The run covers schedules, locks and elections, and has these scenarios for timers and rate limits:
+
+- ``timers``: each of 20,000 timers must take effect once. The ``--timers`` and ``--rate`` options
+  set the number and rate of timers.
+- ``slow_waiting``, ``slow_refused``, ``fast_waiting`` and ``fast_refused``: eight processes share a
+  rate limit of 5 or 100 calls per second, and attempt ten times that rate. The processes and the
+  leader are killed repeatedly. The permitted calls must reach 90 % of the limit and never exceed
+  it.
+- ``limited_timers``: 5,000 timers that are limited to 100 per second must finish within a minute.
+- ``postponed``: snoozed and retried runs must survive their worker's death, even if a worker from
+  another release takes over (``--beside``).
+"""
 
 import sys
 from pathlib import Path

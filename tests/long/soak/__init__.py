@@ -1,1 +1,16 @@
-"""A long run that shows whether nodes and clients grow: ``tox -e soak``."""
+"""A long run that checks nodes and clients for resource leaks: ``tox -e soak``.
+
+Three nodes run with small caches and a short history. An asyncio client holds 200 uniquely named
+locks at a time. The run also exercises watches, groups, timers, schedules, short-lived clients,
+etcd's API and a blocking client with a witness. Node 3 is killed ten times. The other nodes are
+never restarted, because a restart would hide leaks. Failed calls are counted but do not fail the
+run.
+
+Every second, the test samples each process's anonymous memory, open files and disk usage. Because
+usage follows a sawtooth, the test compares averages over two periods: 30 to 50 % of the way through
+the run, and the last 20 %. The test fails if usage grows by 5 %, but ignores growth of less than
+one open file.
+
+If you set ``--turns`` far below its default, the test fails because the nodes' queues of recent
+requests are still filling.
+"""
