@@ -1,5 +1,6 @@
 """When a node of --initial-cluster founds its cluster, and when --initial-token is stored."""
 
+from functools import partial
 from types import SimpleNamespace
 
 from twisted.internet.error import ConnectionRefusedError as Refused
@@ -7,7 +8,11 @@ from twisted.python.failure import Failure
 from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.support.fake_engine import FakeEngine
+from uring.api.schema.tokens import AddToken, GetTokens, RemoveToken
+from uring.auth import tokens
 from uring.auth.tokens import NO_SECRET, Access, Token, digest
+from uring.engine.requests import update
 from uring.peers.hello import Hello, HelloRefused
 from uring.server.initial_cluster import Founder
 from uring.server.options import Options
@@ -68,6 +73,42 @@ class AccessTests(SynchronousTestCase):
         access = Access()
         access.presume(Token("a", NO_SECRET, "admin", name="ops"))
         self.assertEqual([access.find(text) for text in ("a", "a.", "a.ops")], [None] * 3)
+
+
+class UnstoredTokenTests(SynchronousTestCase):
+    """The holder of the initial token can manage tokens before the leader has stored it."""
+
+    def setUp(self):
+        self.engine = FakeEngine()
+        self.initial = Token("a" * 16, digest("secret"), "admin", name="initial")
+        self.engine.access.presume(self.initial)
+
+    def perform(self, task):
+        return self.successResultOf(task.run(self.engine))[1]
+
+    def names(self):
+        return [each["name"] for each in self.perform(GetTokens())]
+
+    def store(self):
+        change = partial(tokens.add_initial, token=self.initial)
+        self.successResultOf(update(self.engine, tokens.QUERY, change))
+
+    def test_initial_token_is_listed(self):
+        self.assertEqual(self.names(), ["initial"])
+
+    def test_next_token_need_not_be_an_admin(self):
+        self.perform(AddToken("write", "app"))
+        self.store()
+        self.assertEqual(self.names(), ["initial", "app"])
+
+    def test_initial_token_stays_valid_when_another_is_added(self):
+        self.perform(AddToken("admin", "ops"))
+        self.assertEqual(self.engine.access.find(f"{self.initial.id}.secret"), self.initial)
+
+    def test_removed_initial_token_does_not_come_back(self):
+        self.perform(RemoveToken(self.initial.id))
+        self.store()
+        self.assertEqual(self.names(), [])
 
 
 class OptionTests(SynchronousTestCase):

@@ -83,8 +83,9 @@ QUERY = Range(AUTH)
 """Reads the key that the functions below need."""
 
 
-def load(found: RangeResult) -> tuple[Token, ...]:
-    return decode(found.items[0].value) if found.items else ()
+def load(found: RangeResult, presumed: tuple[Token, ...] = ()) -> tuple[Token, ...]:
+    """Return the stored tokens, or ``presumed`` if the cluster has never stored any."""
+    return decode(found.items[0].value) if found.items else presumed
 
 
 def decode(value: bytes) -> tuple[Token, ...]:
@@ -114,13 +115,18 @@ def _store(found: RangeResult, tokens: tuple[Token, ...]) -> Txn:
     return Txn((Compare(AUTH, "mod", "=", revision),), (put,))
 
 
-def add(found: RangeResult, token: Token, certificate: str | None = None) -> Txn:
+def add(
+    found: RangeResult,
+    token: Token,
+    certificate: str | None = None,
+    presumed: tuple[Token, ...] = (),
+) -> Txn:
     """Return the transaction that adds a token; the first one must be an admin's.
 
     ``certificate`` is the name in the certificate of the client that asks.
     """
     _check(token)
-    tokens = load(found)
+    tokens = load(found, presumed)
     if len(tokens) >= TOKENS_MAX:
         raise Conflict(f"there are already {TOKENS_MAX} tokens, the maximum; remove some")
     if any(each.id == token.id for each in tokens):
@@ -161,20 +167,14 @@ def recover(found: RangeResult, token: Token) -> Txn:
     return _store(found, (*others, replace(token, created=found.revision)))
 
 
-def add_initial(found: RangeResult, token: Token, beside_others: bool) -> Txn:
-    """Return the transaction that stores the token that :meth:`Access.presume` was given.
-
-    Without ``beside_others``, it changes nothing if the cluster has ever had a token.
-    """
-    tokens = load(found)
-    if any(each.id == token.id for each in tokens) or (found.items and not beside_others):
-        return Txn((), (QUERY,))
-    return _store(found, (token, *tokens))
+def add_initial(found: RangeResult, token: Token) -> Txn:
+    """Return the transaction that stores ``token``, unless the cluster has ever had a token."""
+    return Txn((), (QUERY,)) if found.items else _store(found, (token,))
 
 
-def remove(found: RangeResult, name: str) -> Txn:
+def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> Txn:
     """Return the transaction that removes a token, unless the others would have no admin."""
-    tokens = load(found)
+    tokens = load(found, presumed)
     rest = tuple(token for token in tokens if token.id != name)
     if len(rest) == len(tokens):
         raise NotFound("the token does not exist")
@@ -224,6 +224,8 @@ class Access:
     """The revision of the key AUTH; what was derived from the tokens is valid until it changes."""
     on_change: list[Callable[[], None]] = field(factory=list)
     """Called after each change.  They must not raise."""
+    presumed: tuple[Token, ...] = field(default=(), init=False)
+    """The tokens that apply until the cluster stores its first token.  See :meth:`presume`."""
     _is_current: bool = True
     _tokens: dict[str, Token] = field(factory=dict, init=False)
     _certificates: dict[str | None, Token] = field(factory=dict, init=False)
@@ -288,7 +290,7 @@ class Access:
     def presume(self, token: Token) -> None:
         """Require ``token`` as long as the cluster has never stored a token."""
         if not self.revision:
-            self._tokens = {token.id: token}
+            self.presumed, self._tokens = (token,), {token.id: token}
 
     def repair(self) -> Txn:
         """Return the transaction that replaces a damaged value by the tokens that are valid."""

@@ -7,7 +7,7 @@ With --initial-wait-for-all, neither do the lost disks of a majority.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 
@@ -131,33 +131,21 @@ class InitialToken:
 
     node: Node
     token: Token
-    _is_due: bool = field(default=False, init=False)
-    """Whether this node has founded the cluster, and has not stored the token yet."""
     _is_storing: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
         self.node.engine.access.presume(self.token)
 
-    def after(self, founded: Callable[..., None]) -> Callable[..., None]:
-        """Return ``founded``, after which the token is stored even if its holder is faster."""
-
-        def call(*arguments: object) -> None:
-            self._is_due = True
-            founded(*arguments)
-
-        return call
-
     def check(self) -> None:
-        is_needed = self._is_due or not self.node.engine.access.revision
+        is_needed = not self.node.engine.access.revision
         if is_needed and self.node.raft.is_leader and not self._is_storing:
             Deferred.fromCoroutine(self._store())
 
     async def _store(self) -> None:
-        change = partial(tokens.add_initial, token=self.token, beside_others=self._is_due)
+        change = partial(tokens.add_initial, token=self.token)
         self._is_storing = True
         try:
             with suppress(UringError):  # the next check tries again
                 await update(self.node.engine, tokens.QUERY, change)
-                self._is_due = False
         finally:
             self._is_storing = False

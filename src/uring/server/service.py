@@ -114,11 +114,10 @@ class NodeService(ApiService):
 
     def _create_formation(self, node: Node, mesh: Mesh) -> None:
         """Create what founds a new cluster, and gives it its first token and its members."""
-        settings, founded = self.settings, node.founded
+        settings = self.settings
         if settings.initial_token is not None:
             token = Token(*token_digest(settings.initial_token), "admin", name=INITIAL)
             first = initial_cluster.InitialToken(node, token)
-            founded = first.after(founded)
             self._add_timer(initial_cluster.CHECK_SECONDS, first.check)
         members = initial_members(settings.initial_cluster) if settings.initial_cluster else {}
         if members:
@@ -132,7 +131,7 @@ class NodeService(ApiService):
             bootstrap = self._bootstrap = Bootstrap(
                 node.context,
                 node.admission,
-                founded,
+                node.founded,
                 settings.peers,
                 self._create_core,
                 waits_for_all=settings.initial_wait_for_all,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from uring.api.schema import replies
 from uring.api.schema.arguments import ChangingTask, Outcome, Prefix, ReadingTask, Task
 from uring.auth import tokens
@@ -27,7 +29,8 @@ class AddToken(Task, frozen=True):
             tuple(dict.fromkeys(self.prefixes)),
             self.name,
         )
-        txn, _ = await update(engine, tokens.QUERY, lambda found: tokens.add(found, token, shown))
+        add = partial(tokens.add, token=token, certificate=shown, presumed=engine.access.presumed)
+        txn, _ = await update(engine, tokens.QUERY, add)
         data = replies.token_to_json(tokens.added(txn))
         if not self.certificate:
             data["token"] = f"{token.id}.{secret}"
@@ -37,12 +40,14 @@ class AddToken(Task, frozen=True):
 class GetTokens(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         (found,) = await read(engine, tokens.QUERY, stale=is_stale)
-        return 200, list(map(replies.token_to_json, tokens.load(found))), None
+        current = tokens.load(found, engine.access.presumed)
+        return 200, list(map(replies.token_to_json, current)), None
 
 
 class RemoveToken(ChangingTask, frozen=True):
     id: str
 
     async def run(self, engine: Engine) -> Outcome:
-        await update(engine, tokens.QUERY, lambda found: tokens.remove(found, self.id))
+        remove = partial(tokens.remove, name=self.id, presumed=engine.access.presumed)
+        await update(engine, tokens.QUERY, remove)
         return 200, {"id": self.id}, None
