@@ -22,7 +22,8 @@ _FINDINGS = {
     ),
     Kind.PORT_TAKEN: (
         "Another process uses the node's port. Run `uring doctor` as root to identify the process.",
-        "Choose another `--endpoint`. If a proxy uses the port, check the node behind the proxy.",
+        "Choose another `--endpoint`. If the process is a proxy, check the node that it forwards "
+        "to instead.",
     ),
     Kind.WRONG_CLUSTER: (
         "The endpoints belong to several clusters, or a `--peer` belongs to another cluster.",
@@ -44,8 +45,8 @@ _FINDINGS = {
         "packet loss.",
     ),
     Kind.WIPED: (
-        "A member was started without its data. With `--bootstrap`, the member may have created a "
-        "second cluster.",
+        "A member was started without its data. If it was started with `--bootstrap`, it may "
+        "have created a second cluster.",
         "Mount the member's disk, or [remove and re-add the member]"
         "(../operations/members.md#a-member-that-lost-its-disk).",
     ),
@@ -77,8 +78,8 @@ _FINDINGS = {
     Kind.DISK_FULL: (
         "The quota is used up, or free disk space is below a threshold. The threshold is "
         f"{disks.FREE_SHARE * 100:g} % of the disk, capped at {size(disks.FREE_ENOUGH)}. "
-        f"The threshold is always at least {size(disks.FREE_MIN)} and at least twice "
-        "`--disk-reserve-mb`.",
+        f"The minimum threshold is {size(disks.FREE_MIN)} or twice `--disk-reserve-mb`, "
+        "whichever is larger.",
         "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
     ),
     Kind.UNSERVED: (
@@ -98,8 +99,8 @@ _FINDINGS = {
     Kind.IDLE: (
         f"A worker has not started its partitions within {BEGIN_SECONDS:g} s "
         f"({BEGIN_BY_LOAD_SECONDS:g} s when balancing by load). The finding also appears if the "
-        f"`work` function fails {FAILURES_REPORTED} times in a row, or if the worker's "
-        "registration was imported or copied.",
+        f"`work` function fails {FAILURES_REPORTED} times in a row. Another cause is a "
+        "worker key that was imported or copied rather than written by the worker.",
         "Check the worker's log, and restart the worker.",
     ),
     Kind.SEVERAL_OWNERS: (
@@ -136,8 +137,8 @@ _FINDINGS = {
         "Find out where the job is stuck. To stop a hung thread, you must kill its process.",
     ),
     Kind.OVERDUE: (
-        f"A schedule or timer is {OVERDUE_SECONDS} s late. Either no worker is running, all "
-        "workers are busy, or the previous run has not finished.",
+        f"A schedule or timer is at least {OVERDUE_SECONDS} s late. Either no worker is running, "
+        "all workers are busy, or the previous run has not finished.",
         "Start a worker, kill the hung job, or remove the job if it is unused.",
     ),
     Kind.FAILED_RUN: (
@@ -176,8 +177,8 @@ _FINDINGS = {
         "Run `chmod 700` on [the directory](../internals/disk.md#permissions).",
     ),
     Kind.CLOCK: (
-        f"A node's clock is off by more than {CLOCK_SECONDS:g} s, which affects only certificate "
-        "checks and log timestamps. The finding also appears if a worker's "
+        f"A node's clock is off by more than {CLOCK_SECONDS:g} s. A node's clock affects only "
+        "certificate checks and log timestamps. The finding also appears if a worker's "
         "[clock](schedules.md#clocks) is over a minute ahead.",
         "Correct the clock with `timedatectl` or `chronyc`.",
     ),
