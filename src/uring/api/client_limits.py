@@ -23,7 +23,8 @@ class Limits:
     batch_answer_bytes: int = 8 * 1024 * 1024
     """Maximum total size of a batch's replies.  Replies that do not fit are replaced by errors."""
     in_flight: int = 4096
-    """Maximum pending commands per WebSocket.  At the limit, the node pauses reading."""
+    """Maximum pending commands per WebSocket.  At the limit, the node pauses reading from that
+    connection."""
     subscriptions: int = 64  # each one has a buffer
     """Maximum subscriptions per WebSocket.  Further subscriptions fail with status 400."""
     streams: int = 10_000  # all threads and tasks of a process share one WebSocket

@@ -34,7 +34,8 @@ class PeerLimits:
     silence_seconds: float = 5.0
     """Time allowed for a new connection to send its first bytes."""
     undecided: int = 1024
-    """Maximum connections not yet identified as client or peer.  The oldest are closed first."""
+    """Maximum connections not yet identified as client or peer.  At the limit, the node closes
+    the oldest of them."""
     clients_per_address: int = 5000
     """Like ``connections``, but per client address."""
 

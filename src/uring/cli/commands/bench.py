@@ -59,9 +59,11 @@ SECONDS = 10.0
 )  # fmt: skip
 @click.option(
     "--prefix", default=PREFIX, show_default=True,
-    help="Prefix for the keys.  Each run appends a unique name.",
+    help="Prefix for the keys.  Each run appends a unique name to this prefix.",
 )  # fmt: skip
-@click.option("--clean", is_flag=True, help="Delete a killed benchmark's keys, then exit.")
+@click.option(
+    "--clean", is_flag=True, help="Delete the keys that a killed benchmark left behind, then exit."
+)
 @with_client
 def bench(
     client: Client,

@@ -183,10 +183,10 @@ def copy(
     """Copy all keys, or those that start with PREFIX, between etcd and uring.
 
     FROM and TO are etcd API addresses, such as 10.0.0.1:2379 or https://10.0.0.1:2379, optionally
-    followed by ?ca=FILE&cert=FILE&key=FILE.  uring nodes must run with --etcd.  To log in to uring,
-    use any user name, with an access token as the password.  If uring stores its data in etcd, use
-    an address like etcd://10.0.0.1:2379.  With an etcd:// address and no PREFIX, rings are copied
-    too.
+    followed by ?ca=FILE&cert=FILE&key=FILE.  Any uring node that you copy from or to must run with
+    --etcd.  To log in to uring, use any user name, with an access token as the password.  If uring
+    stores its data in etcd, use an address like etcd://10.0.0.1:2379.  With an etcd:// address and
+    no PREFIX, rings are copied too.
 
     Existing keys are overwritten; other keys are kept.  Leased keys and partition assignments are
     skipped, because your programs recreate them.  Stop your programs before copying.  For less

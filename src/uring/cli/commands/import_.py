@@ -44,8 +44,8 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
 
     Existing keys are overwritten; other keys are kept.  The keys of active locks, elections and
     workers are skipped.  If you import those keys with --include-running, their locks and
-    partitions are blocked until the keys expire.  Keys that running programs hold are never
-    replaced.
+    partitions are blocked until the keys expire.  Even with that option, an import never replaces a
+    lock, election or worker key that is in use.
 
     A schedule that has run since the export keeps its state, so nothing runs twice.  Existing
     timers are never overwritten.

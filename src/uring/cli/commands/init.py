@@ -43,18 +43,18 @@ from uring.cli.settings_file import default_path
     "--port",
     type=click.IntRange(1, 65000),
     metavar="PORT",
-    help="The first node's host port (--compose only).  [default: 8080]",
+    help="The port that the first node publishes on the host (--compose only).  [default: 8080]",
 )
 @click.option("for_kubernetes", "--kubernetes", is_flag=True, help="Write Kubernetes manifests.")
 @click.option(
     "--image",
     type=Parsed("image", image_name),
-    help="The container image.  By default, Compose builds one from your uring checkout.",
+    help="The container image.  By default, Compose builds the image from your uring checkout.",
 )
 @click.option(
     "--namespace",
     type=Parsed("name", kubernetes.namespace_name),
-    help="An existing Kubernetes namespace.  [default: create one named uring]",
+    help="An existing Kubernetes namespace.  By default, a namespace named uring is created.",
 )
 @click.option("--renew", is_flag=True, help="Renew all node and client certificates.")
 @click.option("--add", is_flag=True, help="Prepare one more node, at HOST.")
@@ -62,13 +62,13 @@ from uring.cli.settings_file import default_path
     *("node_id", "--id"),
     type=click.IntRange(1, 2**63 - 1),
     metavar="ID",
-    help="ID of the added node.  [default: the next unused ID]",
+    help="ID of the node that --add prepares.  [default: the next unused ID]",
 )
 @click.option(
     *("names", "--name"),
     type=Parsed("name", host_name),
     multiple=True,
-    help="A shared host name for all nodes, such as a load balancer's.  Repeatable.",
+    help="A host name that all nodes share, such as the name of a load balancer.  Repeatable.",
 )
 @click.option(
     *("clients", "--client"),

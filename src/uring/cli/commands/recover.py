@@ -40,8 +40,8 @@ def recover(
     """Make a surviving node the only member of a new cluster.
 
     Recovery is the last resort after a permanent loss of quorum.  Stop the node first.  If the
-    cluster works but you have lost your admin tokens, use --admin-token: the node keeps its data
-    and accepts a new token after a restart.
+    cluster works but you have lost your admin tokens, use --admin-token.  With that option, the
+    node keeps its data and accepts a new admin token after a restart.
     """
     if yes and token:
         raise click.UsageError("--yes is for a lost quorum, --admin-token for lost tokens")

@@ -57,7 +57,8 @@ def show_(client: Client, settings: Settings) -> None:
 @click.option(
     "--hold/--no-hold",
     default=None,
-    help="Reserve a dead worker's vnodes (the default), or reassign them without their data.",
+    help="Reserve a dead worker's vnodes until you abandon the worker (the default).  With "
+    "--no-hold, its vnodes are reassigned without their data.",
 )
 @with_client
 def size(client: Client, settings: Settings, vnodes: int | None, hold: bool | None) -> None:

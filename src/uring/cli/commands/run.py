@@ -24,8 +24,8 @@ def run(name: str, command: tuple[str, ...]) -> None:
     For example, in a container: uring run jobs -- python worker.py
 
     If COMMAND is killed, its partitions fail over immediately.  You need this wrapper only if
-    COMMAND would otherwise be PID 1 in a container.  When PID 1 dies, so does the helper process
-    that would report the crash.
+    COMMAND would otherwise be PID 1 in a container.  If COMMAND crashed as PID 1, the helper
+    process that reports crashes would die with it.
 
     Signals are forwarded to COMMAND, and URING_PARTITIONS is set to NAME.  "uring run" exits with
     COMMAND's exit code.

@@ -150,8 +150,8 @@ def history(
 def keep(client: Client, settings: Settings, set_name: str, duration: float | None) -> None:
     """Keep SET's history for DURATION, such as 7d, or print the current setting.
 
-    A DURATION of 0 turns the history off, and workers then delete it.  A program that passes
-    `keep=` overwrites this setting when it starts.
+    A DURATION of 0 turns the history off, and workers then delete the stored entries.  A program
+    that passes `keep=` to `client.timers()` overwrites this setting when it starts.
     """
     client.timers(set_name)  # checks the name
     if duration is not None:

@@ -33,7 +33,8 @@ def token() -> None:
 @click.option(
     "--certificate",
     is_flag=True,
-    help="Authenticate with the client certificate whose common name is NAME, not a secret.",
+    help="Grant the role to the client certificate whose common name is NAME, instead of "
+    "creating a secret.",
 )
 @with_client
 def add(
