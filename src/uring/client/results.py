@@ -61,8 +61,9 @@ class TxnResult:
     """The result of a transaction.
 
     :ivar succeeded: True if all conditions were met, in which case the ``then`` operations ran.
-    :ivar revision: The cluster's revision after the transaction.  :ivar results: For each operation
-    that ran, the :class:`Item` as it was before that operation, or None if the key did not exist.
+    :ivar revision: The cluster's revision after the transaction.
+    :ivar results: For each operation that ran, the :class:`Item` as it was before that operation,
+        or None if the key did not exist.
     """
 
     succeeded: bool
