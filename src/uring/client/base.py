@@ -112,8 +112,9 @@ class BaseClient(KeyCalls, ClusterCalls):
     def follow_test_node(self) -> Self:
         """Make this client use the test node whenever one is running, and return the client.
 
-        The test node, such as pytest's ``uring_node`` fixture, then overrides the configured
-        endpoints.  Clients created without endpoints already behave this way.
+        A test node is a temporary server for tests, started for example by the ``uring_node``
+        fixture.  While it runs, the client ignores its configured endpoints.  Clients created
+        without endpoints already behave this way.
         """
         self._context.follow_test_node()
         return self

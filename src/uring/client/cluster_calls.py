@@ -165,14 +165,14 @@ class ClusterCalls:
         return int(field(answer.data, "size") if answer.rid is None else answer.data)
 
     async def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the number of vnodes (shares of data) in the ring.
+        """Set the number of vnodes (virtual nodes) into which the ring divides your data.
 
         Raises Conflict if the ring already has a different size.
 
-        :param hold: If True, a worker that exits keeps its vnodes until it returns.  If False, its
-            vnodes move to other workers without their data.  None keeps the current setting, which
-            is True for a new ring.  To change the setting later, call this method again with the
-            same size.
+        :param hold: If True, a worker that exits keeps its vnodes until it restarts.  If False,
+            other workers take over its vnodes, but no data is transferred.  None keeps the current
+            setting, which is True for a new ring.  To change the setting later, call this method
+            again with the same size.
         """
         await self._do("SetSize", {"size": size, "hold": hold})
 
@@ -234,8 +234,8 @@ class ClusterCalls:
     async def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
         """Return the pending handoffs (transfers of vnodes between workers) in the ring.
 
-        The list starts at vnode number ``start``.  The result also includes the participating
-        workers and the limits on concurrent handoffs.
+        The result lists the handoffs in vnode order, beginning with vnode number ``start``.  It
+        also includes the participating workers and the limits on concurrent handoffs.
         """
         return await self._do("GetHandoffs", {"start": start})
 

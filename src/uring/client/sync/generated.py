@@ -1500,14 +1500,14 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._wait(self._core.ring_size)
 
     def set_ring_size(self, size: int, hold: bool | None = None) -> None:
-        """Set the number of vnodes (shares of data) in the ring.
+        """Set the number of vnodes (virtual nodes) into which the ring divides your data.
 
         Raises Conflict if the ring already has a different size.
 
-        :param hold: If True, a worker that exits keeps its vnodes until it returns.  If False, its
-            vnodes move to other workers without their data.  None keeps the current setting, which
-            is True for a new ring.  To change the setting later, call this method again with the
-            same size.
+        :param hold: If True, a worker that exits keeps its vnodes until it restarts.  If False,
+            other workers take over its vnodes, but no data is transferred.  None keeps the current
+            setting, which is True for a new ring.  To change the setting later, call this method
+            again with the same size.
         """
         self._wait(self._core.set_ring_size, size, hold)
 
@@ -1561,8 +1561,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def ring_handoffs(self, start: int = 0) -> dict[str, Any]:
         """Return the pending handoffs (transfers of vnodes between workers) in the ring.
 
-        The list starts at vnode number ``start``.  The result also includes the participating
-        workers and the limits on concurrent handoffs.
+        The result lists the handoffs in vnode order, beginning with vnode number ``start``.  It
+        also includes the participating workers and the limits on concurrent handoffs.
         """
         return self._wait(self._core.ring_handoffs, start)
 
@@ -1813,8 +1813,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def follow_test_node(self) -> Self:
         """Make this client use the test node whenever one is running, and return the client.
 
-        The test node, such as pytest's ``uring_node`` fixture, then overrides the configured
-        endpoints.  Clients created without endpoints already behave this way.
+        A test node is a temporary server for tests, started for example by the ``uring_node``
+        fixture.  While it runs, the client ignores its configured endpoints.  Clients created
+        without endpoints already behave this way.
         """
         return self._call(self._core.follow_test_node)
 

@@ -55,8 +55,8 @@ def send_later(
     :param at: The datetime at which to send the task.
     :param replace: If False, an existing delayed task with the same ``name`` is kept, and its ID is
         returned.  Inside a transaction, that ID is not known yet, so the result is None.
-    :param using: The alias of the Django database to commit with.  Defaults to whichever database
-        has an open transaction.
+    :param using: The alias of the Django database in which to record the delayed task.  Defaults to
+        whichever database has an open transaction.
     """
     if not isinstance(signature, Signature):
         raise InvalidType(f"send_later needs a signature, such as remind.s(17), not {signature!r}")

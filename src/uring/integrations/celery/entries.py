@@ -77,8 +77,9 @@ def follow_state(entry: ScheduleEntry, state: State) -> None:
 def is_past_deadline(entry: ScheduleEntry, due: int, last_due: int) -> bool:
     """Return whether ``beat_cron_starting_deadline`` forbids sending the task now.
 
-    One task covers all scheduled times from ``due`` to ``last_due``.  Celery checks the deadline
-    only in ``is_due``, but uring must check it again because it retries failed sends.
+    If beat missed several scheduled times, from ``due`` to ``last_due``, it sends a single task for
+    all of them.  Celery checks the deadline only in ``is_due``, but uring must check it again
+    because it retries failed sends.
     """
     schedule = entry.schedule
     if not isinstance(schedule, schedules.crontab):

@@ -156,11 +156,14 @@ def timers(
     using: str | None = None,
     keep: float | timedelta | None = None,
 ) -> TimerSet:
-    """Return the :class:`TimerSet` called ``name``, whose changes commit with your transactions.
+    """Return the :class:`TimerSet` called ``name``.
+
+    If you set or cancel a timer inside a transaction, the change takes effect only if the
+    transaction commits.
 
     :param ttl: If a worker's machine fails, other workers retry its jobs after this many seconds.
-    :param using: The alias of the database whose transactions the changes commit with.  Defaults to
-        whichever database has an open transaction.
+    :param using: The alias of the database in which to record timer changes.  Defaults to whichever
+        database has an open transaction.
     :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
         timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
     """
