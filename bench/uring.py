@@ -15,6 +15,7 @@ from bench.cluster import NODES, Cluster, ClusterFailed, fetch
 from contrib import ROOT
 from contrib.blocking_cluster import BlockingCluster, BlockingNode
 from contrib.disks import Folder
+from uring.cli.local_cluster import node as launcher
 from uring.cli.local_cluster.server import NodeStopped
 
 
@@ -60,6 +61,8 @@ class Uring(Cluster):
         found.server.data_dir = self.place(node) / "data"
         found.server.log_file = self.log_file(node)
         found.server.environment = self.environment()
+        # By path, because a baseline may keep this module under another name.
+        found.server.launcher = ("-P", launcher.__file__)
         if self.serves_etcd:
             found.server.options = [f"--etcd=127.0.0.1:{self.etcd_port(node)}"]
         return found

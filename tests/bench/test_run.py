@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sys
 from importlib.util import find_spec
 from pathlib import Path
@@ -41,6 +42,16 @@ class RunTests(TestCase):
         self.assertEqual(code, 0, errors)
         for workload in workloads:
             self.assertRegex(output, rf"\| {workload} \| [0-9.,]+ \|\n")
+
+    @slow
+    async def test_baseline_may_have_other_internal_modules(self) -> None:
+        baseline = Path(self.mktemp()).absolute()
+        shutil.copytree(SOURCE, baseline / "src", ignore=shutil.ignore_patterns("local_cluster"))
+        output, errors, code = await self.bench(
+            "put-1", f"--baseline={baseline}", "--rounds=1", "--seconds=0.2", "--keys=10"
+        )
+        self.assertEqual(code, 0, errors)
+        self.assertRegex(output, r"\| put-1( \| [0-9.,]+){2} \|")
 
     @slow
     async def test_clients(self) -> None:

@@ -1,6 +1,6 @@
-"""Runs a node that exits with the process that started it.  Start it with ``python -m``.
+"""Runs a node that exits with the process that started it.
 
-The arguments are those of ``twistd``.
+Start it as a module or by its path, with the arguments of ``twistd``.
 """
 
 from __future__ import annotations

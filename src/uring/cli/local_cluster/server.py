@@ -49,6 +49,8 @@ class UringServer(ProcessProtocol):
     log_file: Path | None = field(default=None, kw_only=True)
     """The file for its output."""
     environment: Mapping[str, str] = field(factory=dict, kw_only=True)
+    launcher: Sequence[str] = field(default=("-m", "uring.cli.local_cluster.node"), kw_only=True)
+    """The interpreter's arguments that start ``twistd``."""
     on_exit: Callable[[UringServer, int | None], None] | None = field(default=None, kw_only=True)
     """Called with the server and the exit code when the process ends by itself."""
     _reactor: Any = field(factory=default_reactor, kw_only=True)
@@ -76,15 +78,7 @@ class UringServer(ProcessProtocol):
         return self._output.decode("utf-8", "replace")
 
     def command(self) -> list[str]:
-        program = [
-            sys.executable,
-            "-m",
-            "uring.cli.local_cluster.node",
-            "-n",
-            "--pidfile=",
-            "uring",
-        ]
-        return [*program, *self.arguments()]
+        return [sys.executable, *self.launcher, "-n", "--pidfile=", "uring", *self.arguments()]
 
     def arguments(self) -> list[str]:
         words = ["-e", self.address, "-i", str(self.node_id), "-d", str(self.data_dir.absolute())]
