@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.past_run import PastRun
     from uring.client.jobs.run import Run as CoreRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
-    from uring.client.jobs.timers.records import Timer, TimerArguments
+    from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
     from uring.client.jobs.timers.timers import Timers as CoreTimers
     from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
@@ -1084,7 +1084,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last"] = "last",
         data: Any = None,
-        replace: bool = True,
+        replace: Replace = True,
     ) -> Timer:
         """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
@@ -1100,7 +1100,9 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         :param missed: What a recurring timer does about runs that were missed during downtime.
             "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
-        :param replace: If False, an existing timer is returned unchanged.
+        :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
+            a timer that is waiting, also for a retry, is returned unchanged, but one that is
+            running or has failed for good is replaced.  A run then always starts after this call.
         """
         return self._wait(
             self._core.set,
@@ -1115,12 +1117,11 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             replace=replace,
         )
 
-    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
+    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: Replace = True) -> None:
         """Set many timers efficiently.
 
         ``timers`` maps each timer's name to the keyword arguments for :meth:`set`, as in
-        ``{"order/17": {"after": 60}}``.  With ``replace=False``, existing timers are left
-        unchanged.
+        ``{"order/17": {"after": 60}}``.  ``replace`` applies to each timer that does not set it.
 
         All arguments are validated before anything is sent.  The timers are then stored in batches,
         so some may already be set if UringError is raised.  It is safe to retry the call.

@@ -15,6 +15,7 @@ from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
 from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
@@ -45,14 +46,16 @@ class TimerChange:
     """A request to set the timer ``name``, or to cancel it if ``record`` is None.
 
     The change is applied only if ``conditions`` hold.  The operations in ``also`` run in the same
-    transaction, even if the timer itself is unchanged.
+    transaction, even if the timer itself is unchanged.  If ``resets`` is True, the change acts as
+    if the timer had been cancelled first.
     """
 
     name: str
     record: Record | None
-    replace: bool = True
+    replace: Replace = True
     conditions: Sequence[dict[str, Any]] = ()
     also: Sequence[dict[str, Any]] = ()
+    resets: bool = False
 
     @property
     def is_cancellation(self) -> bool:
@@ -63,16 +66,27 @@ class TimerChange:
         new = self.record
         if old is None or new is None:
             return True
-        return self.replace and new.id != old.id and not new.continues(old)
+        if new.id == old.id:
+            return False
+        return self.resets or (self._replaces(old, is_running=False) and not new.continues(old))
+
+    def _replaces(self, old: Record, is_running: bool) -> bool:
+        if self.replace == UNLESS_WAITING:
+            return is_running or old.failed
+        return bool(self.replace)
 
     def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
         new = self.record
         if old is None or new is None or self.overwrites(old):
             return new
-        if not self.replace or new.id == old.id:
+        # The claim can also belong to an earlier timer, whose run this one is waiting for.
+        is_running = claim is not None and claim.id == old.id
+        if new.id == old.id or not self._replaces(old, is_running):
             return old
+        if not new.continues(old):
+            return new
         kept = old.with_options_of(new)
-        if kept == old or claim is None or claim.merges or claim.id != old.id:
+        if kept == old or claim is None or claim.merges or not is_running:
             return kept
         # A worker of 0.4 would overwrite the change, so replace the timer from its next due time.
         with suppress(InvalidValue):
@@ -178,7 +192,7 @@ class _Pending:
         keys, change, name, old = self.keys, self.change, self.change.name, Record.of(self.timer)
         new, exists = change.applied_to(old, ClaimInfo.of(self.claim)), self.timer is not None
         self._planned = Changed(True, exists, old, new)
-        self.is_blind = self.is_contended and change.replace and change.overwrites(old)
+        self.is_blind = self.is_contended and change.replace is True and change.overwrites(old)
         self.comparisons = list(change.conditions)
         changes: Mapping[str, str | None] = {}
         if self.is_blind:

@@ -5,17 +5,30 @@ from __future__ import annotations
 import math
 import os
 from datetime import datetime, timedelta
-from typing import Any, Literal, TypedDict
+from typing import Any, Final, Literal, TypeAlias, TypedDict
 from zoneinfo import ZoneInfo
 
 import msgspec
 from attrs import frozen
 
 from uring.client.argument_checks import check_seconds, encode_data
-from uring.client.errors import InvalidValue
+from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
 from uring.recipes.due_times import TIME_MAX, Timetable
 from uring.recipes.timers import Record
+
+UNLESS_WAITING: Final = "unless_waiting"
+Replace: TypeAlias = bool | Literal["unless_waiting"]
+"""Whether setting a timer replaces an existing one."""
+
+
+def check_replace(replace: Any) -> Replace:
+    """Any truth value is accepted, but a misspelt mode must not count as True."""
+    if replace == UNLESS_WAITING:
+        return UNLESS_WAITING
+    if isinstance(replace, str) and replace.lower() not in ("", "1", "on", "true", "yes"):
+        raise InvalidType(f'replace must be True or False, or "{UNLESS_WAITING}", not {replace!r}')
+    return bool(replace)
 
 
 class TimerArguments(TypedDict, total=False):
@@ -26,7 +39,7 @@ class TimerArguments(TypedDict, total=False):
     zone: str | ZoneInfo
     missed: Literal["all", "last"]
     data: Any
-    replace: bool
+    replace: Replace
 
 
 @frozen

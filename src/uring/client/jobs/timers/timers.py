@@ -11,7 +11,6 @@ from zoneinfo import ZoneInfo
 
 from uring.client.argument_checks import (
     CONCURRENCY,
-    check_flag,
     check_name,
     check_number,
     check_text,
@@ -35,9 +34,11 @@ from uring.client.jobs.timers.changes import (
 )
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.records import (
+    Replace,
     Timer,
     TimerArguments,
     as_timer,
+    check_replace,
     make_record,
 )
 from uring.client.jobs.timers.worker import TimerWorker
@@ -81,7 +82,7 @@ class Timers(Service):
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last"] = "last",
         data: Any = None,
-        replace: bool = True,
+        replace: Replace = True,
     ) -> Timer:
         """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
@@ -97,18 +98,21 @@ class Timers(Service):
         :param missed: What a recurring timer does about runs that were missed during downtime.
             "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
-        :param replace: If False, an existing timer is returned unchanged.
+        :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
+            a timer that is waiting, also for a retry, is returned unchanged, but one that is
+            running or has failed for good is replaced.  A run then always starts after this call.
         """
         record = make_record(job_time(self._runtime), after, at, cron, every, zone, missed, data)
-        change = TimerChange(_check_name(name), record, check_flag("replace", replace))
+        change = TimerChange(_check_name(name), record, check_replace(replace))
         return as_timer(name, (await self._change(change)).stored or record)
 
-    async def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
+    async def set_many(
+        self, timers: Mapping[str, TimerArguments], *, replace: Replace = True
+    ) -> None:
         """Set many timers efficiently.
 
         ``timers`` maps each timer's name to the keyword arguments for :meth:`set`, as in
-        ``{"order/17": {"after": 60}}``.  With ``replace=False``, existing timers are left
-        unchanged.
+        ``{"order/17": {"after": 60}}``.  ``replace`` applies to each timer that does not set it.
 
         All arguments are validated before anything is sent.  The timers are then stored in batches,
         so some may already be set if UringError is raised.  It is safe to retry the call.
@@ -313,12 +317,12 @@ def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> Timer
     if unknown := arguments.keys() - defaults.keys():
         raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
     given = {**defaults, **arguments}
-    replace = check_flag("replace", given.pop("replace"))
+    replace = check_replace(given.pop("replace"))
     return TimerChange(_check_name(name), make_record(now, **given), replace)
 
 
 def prepare_changes(
-    now: float, timers: Mapping[str, Mapping[str, Any]], replace: bool
+    now: float, timers: Mapping[str, Mapping[str, Any]], replace: Replace
 ) -> Iterator[TimerChange]:
     if not isinstance(timers, Mapping):
         raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
