@@ -125,6 +125,11 @@ _FINDINGS = {
         "lacks load balancing, crash isolation and pausing.",
         "Upgrade and restart all programs that use partitions on etcd.",
     ),
+    Kind.NO_PROGRESS: (
+        "A process reports that some of its work is stuck, for example because its database is "
+        "down. To report this, its token needs write access to `problems/`.",
+        "Fix the cause that the finding names. The work continues by itself.",
+    ),
     Kind.CRASHING_JOB: (
         f"The process running a job has crashed at least {SUSPECT_CRASHES} times in a row.",
         "Check the worker's log and the kernel log. `uring schedules pause` or `uring timers "

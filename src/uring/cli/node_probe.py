@@ -16,6 +16,7 @@ from uring.client.base import BaseClient
 from uring.client.errors import ProtocolError, TlsFailed
 from uring.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.errors import UringError
+from uring.recipes import problems
 from uring.runtime import threaded
 from uring.runtime.endpoints import endpoint
 
@@ -25,6 +26,8 @@ PROBE_SECONDS = 4.0
 """Enough for a slow disk, and short enough to wait for a node that hangs."""
 ADDRESSES_MAX = 200
 """Limit for addresses that nodes report, because a node may not be trustworthy."""
+PROCESSES_MAX = 200
+"""How many processes' problems are read."""
 
 _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
 _FULL = "its limit of connections"
@@ -95,11 +98,13 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.all_partitions()),
             _attempt(client.all_schedules()),
             _attempt(client.all_timers()),
+            _attempt(_process_problems(client)),
             _attempt(client.probe_disk()),
         )
         if refusal := next((error for _, error in answers if _FULL in error), None):
             raise errors.Overloaded(refusal)  # the first question took the last connection
-        (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:-1]
+        (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:4]
+        processes, _ = answers[4]
         writes_ms, write_error = answers[-1]
         return evolve(
             result,
@@ -109,6 +114,7 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             partitions=tuple(partitions or ()),
             schedules=tuple(schedules or ()),
             timers=tuple(timers or ()),
+            processes=tuple(processes or ()),
             ring_nodes=tuple(handoffs or ()),
         )
     except UringError as error:
@@ -124,6 +130,11 @@ async def _ring_nodes(client: BaseClient) -> list[dict[str, Any]]:
     if await client.ring_size() is None:
         return []
     return list((await client.ring_handoffs())["nodes"])
+
+
+async def _process_problems(client: BaseClient) -> list[problems.ProcessProblems]:
+    page = await client.page(problems.PREFIX, None, PROCESSES_MAX)
+    return list(filter(None, map(problems.ProcessProblems.of, page.items)))
 
 
 async def _attempt(work: Awaitable[T]) -> tuple[T | None, str]:

@@ -9,6 +9,7 @@ from attrs import frozen
 
 from uring.client.jobs.claim import JobSession
 from uring.client.jobs.lifecycle import Service
+from uring.client.problems import reported_problems
 
 if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
 OUTAGE_SECONDS = 30
 """How long the health check reports a failed call as a problem.  The problem must expire by itself,
 because a process that is not ready receives no traffic, and so makes no call that could succeed.
-
-The problem has to expire, because an unready process gets no traffic and so makes no new calls.
 """
 
 
@@ -49,6 +48,7 @@ def _problems(state: LoopState, now: float) -> Iterator[str]:
         yield f"no node is responding: {outage[1]}"
     for title, error in list(state.failures.items()):
         yield f"the worker for {title} has stopped: {error}"
+    yield from reported_problems(state)
     for each in list(state.workers):
         if isinstance(each, Service) and each._is_blocked:
             yield f"the worker for {each._title} is waiting for jobs that ignore their time limit"

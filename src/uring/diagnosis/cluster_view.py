@@ -11,6 +11,7 @@ import msgspec
 from attrs import define, field, frozen
 
 from uring.diagnosis.procfs import Process
+from uring.recipes.problems import ProcessProblems
 
 SECURE = "https://"
 """Prefix of the addresses of nodes that use TLS."""
@@ -83,6 +84,8 @@ class ProbeResult:
     """The answer to GET /schedules."""
     timers: tuple[Mapping[str, Any], ...] = ()
     """The answer to GET /timers."""
+    processes: tuple[ProcessProblems, ...] = ()
+    """The problems that processes have published."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
     """The workers of the ring, from GET /mring/handoff."""
     checks: tuple[str, ...] = ()

@@ -8,7 +8,9 @@ from typing import Any
 
 from uring.diagnosis.findings import Finding, Kind
 from uring.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
+from uring.recipes.problems import ProcessProblems
 
+_PROCESSES_MAX = 5
 _WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
 _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their process"
 
@@ -124,6 +126,22 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         text = f"the last attempt of {_timers(found['failed'])} has failed"
         remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
         yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def check_processes(processes: Iterable[ProcessProblems]) -> Iterator[Finding]:
+    """Yield one finding for each piece of work that processes report as stuck."""
+    by_subject: dict[str, list[tuple[str, str]]] = {}
+    for each in processes:
+        for report in each.reports:
+            by_subject.setdefault(report.subject, []).append((each.process, report.text))
+    for subject, reports in by_subject.items():
+        text = reports[0][1]
+        evidence = [
+            f"reported by {process}" + ("" if own == text else f": {own}")
+            for process, own in reports[:_PROCESSES_MAX]
+        ]
+        advice = "read the log of that process; the work continues once the cause is fixed"
+        yield Finding(Kind.NO_PROGRESS, subject, text, evidence, [advice])
 
 
 def _timers(count: int) -> str:

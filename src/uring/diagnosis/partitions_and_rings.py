@@ -9,7 +9,7 @@ from typing import Any
 
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Finding, Kind
-from uring.diagnosis.jobs import check_schedules, check_timers
+from uring.diagnosis.jobs import check_processes, check_schedules, check_timers
 from uring.recipes.partitions import COUNT_MAX, count_in
 
 STOP_SECONDS = 10.0
@@ -27,6 +27,7 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
     for result in results:
         yield from check_schedules(result.schedules)
         yield from check_timers(result.timers)
+        yield from check_processes(result.processes)
         for each in result.partitions:
             yield from _check_partitions(each)
             yield from _check_owners(each)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from uring.recipes import timers
+from uring.recipes import problems, timers
 from uring.recipes.locks import GROUPS_PREFIX, is_lock_key
 from uring.recipes.partitions import kind_of
 from uring.recipes.schedules.keys import LIVE, RUN
@@ -23,7 +23,7 @@ def is_running(key: bytes, lease: int) -> bool:
 
 
 def purpose_of(key: bytes, lease: int) -> str | None:
-    """Return "worker", "schedule", "timer", "group" or "lock"; None for a key with data."""
+    """Return "worker", "schedule", "timer", "problems", "group" or "lock"; None for data."""
     if is_worker_key(key):
         return "worker"
     if not is_running(key, lease):
@@ -32,6 +32,8 @@ def purpose_of(key: bytes, lease: int) -> str | None:
         return "schedule"
     if _TIMER_WORKER.fullmatch(key):
         return "timer"
+    if key.startswith(problems.PREFIX.encode()):
+        return "problems"
     return "group" if key.startswith(GROUPS_PREFIX.encode()) else "lock"
 
 

@@ -1,0 +1,123 @@
+"""Reports work that makes no progress: in the log, in ``health()`` and in ``uring doctor``."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING
+
+from uring.client.context import process_name
+from uring.client.session import Session
+from uring.recipes.problems import PREFIX, PROBLEMS_MAX, TEXT_LENGTH, ProcessProblems, Report
+
+if TYPE_CHECKING:
+    from uring.client.context import Context, LoopState
+
+LOG_SECONDS = 60.0
+"""How often a problem that keeps being reported is logged again."""
+TTL = 10.0
+"""How long the doctor still shows the problems of a process that has died."""
+
+
+class Problem:
+    """A condition that stops some work, and lasts from :meth:`report` until :meth:`resolve`.
+
+    Create one object for each piece of work.  Report each failed try, and resolve the problem after
+    each success and when the work ends.  Both calls are cheap, never raise, and never wait for the
+    cluster.  Make them in the client's event loop, or in any thread of a blocking client.
+
+    :param subject: A noun phrase, such as "the outbox of the database 'default'".
+    :param grace: The problem is ignored unless it is reported again after this many seconds, so
+        that one failed try does not fail a readiness probe.
+    """
+
+    def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
+        self._context = context
+        self._subject = subject
+        self._grace = grace
+        self._since: float | None = None
+        self._logged_at = -math.inf
+        self._board: _Board | None = None
+
+    def report(self, text: str) -> None:
+        """``text`` completes the subject to a sentence, such as "cannot be relayed: REASON"."""
+        runtime = self._context.runtime
+        now = runtime.seconds()
+        if self._since is None:
+            self._since = now
+        if now < self._since + self._grace:
+            return
+        text = " ".join(text.split())[:TEXT_LENGTH].encode(errors="replace").decode()
+        if now >= self._logged_at + LOG_SECONDS:
+            self._logged_at = now
+            runtime.log.error("{subject} {text}", subject=self._subject, text=text)
+        self._board = board = _Board.of(self._context)
+        board.change(self, Report(self._subject, text))
+
+    def resolve(self) -> None:
+        self._since = None
+        board = self._board
+        if board is not None:
+            self._board = None
+            self._logged_at = -math.inf
+            self._context.runtime.log.info("{subject} has recovered", subject=self._subject)
+            board.change(self, None)
+
+
+def reported_problems(state: LoopState) -> list[str]:
+    board = state.shared(_Board).get(None)
+    return [f"{each.subject} {each.text}" for each in board.reports] if board else []
+
+
+class _Board:
+    """The problems of a client in one event loop."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._state = context.state
+        runtime = context.runtime
+        self._in_loop = runtime.threadsafe() if runtime.has_blocking_work else runtime.call_soon
+        self._reports: dict[Problem, Report] = {}
+        self._session: _ProblemSession | None = None
+
+    @classmethod
+    def of(cls, context: Context) -> _Board:
+        boards = context.state.shared(cls)
+        return boards.get(None) or boards.setdefault(None, cls(context))
+
+    @property
+    def reports(self) -> list[Report]:
+        return list(dict.fromkeys(list(self._reports.values())))
+
+    def change(self, problem: Problem, report: Report | None) -> None:
+        if self._reports.get(problem) == report:
+            return
+        if report is None:
+            self._reports.pop(problem, None)
+        else:
+            self._reports[problem] = report
+        self._in_loop(self._publish)
+
+    def _publish(self) -> None:
+        session = self._session
+        if session is not None and self._reports:
+            session.publish_soon()
+        elif session is not None:
+            self._session = None
+            self._context.runtime.spawn(session.close())
+        elif self._reports and self._state in self._context.states:  # unless it was closed
+            self._session = _ProblemSession(self._context, self)
+            self._session.open()
+
+
+class _ProblemSession(Session):
+    """Publishes a board.  If the token does not allow that, only the doctor misses the problems."""
+
+    def __init__(self, context: Context, board: _Board) -> None:
+        super().__init__(context, PREFIX, TTL, uses_witness=False)
+        self._board = board
+
+    def _value(self) -> str:
+        return ProcessProblems(process_name(), tuple(self._board.reports[:PROBLEMS_MAX])).encode()
+
+    async def _abandon(self) -> None:
+        await self.close()  # no work relies on the lease
