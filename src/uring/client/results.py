@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from attrs import define, frozen
+from attrs import define, field, frozen
 
 from uring.client.errors import parsing
 from uring.client.transport.requests import Status
@@ -21,6 +21,7 @@ class Item:
     :ivar created: The revision at which the key was created.
     :ivar revision: The revision at which the key was last modified.
     :ivar lease: The ID of the lease that the key is attached to, or 0 if there is none.
+    :ivar version: How often the key has been written since it was created.
     """
 
     key: str
@@ -28,6 +29,7 @@ class Item:
     created: int
     revision: int
     lease: int = 0
+    version: int = field(default=0, eq=False, repr=False)
 
 
 @frozen
@@ -79,6 +81,7 @@ def parse_item(found: Any) -> Item:
             int(found["created"]),
             int(found["revision"]),
             int(found.get("lease", 0)),
+            int(found.get("version", 0)),
         )
 
 

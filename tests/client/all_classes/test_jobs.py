@@ -1,12 +1,15 @@
 """Timers, and jobs that end badly, with real threads and event loops."""
 
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from queue import Queue
 
 from tests.client.all_classes.base import for_all_classes
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import GiveUp, LockLost, RateLimited, Snooze
+from uring.client.rate_limits.planning import BACKDATE_SECONDS_MAX
 from uring.errors import NotFound
 
 
@@ -60,6 +63,13 @@ class TimerTests:
         self.assertRaises(RateLimited, other.acquire, wait=0)
         other.pause(86_400)
         self.assertGreater(self.assertRaises(RateLimited, one.acquire, wait=0).retry_after, 80_000)
+
+    def test_waiting_callers_get_their_slots_one_after_the_other(self):
+        limit = self.client.rate_limit("api", 50)
+        began = time.monotonic()
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda _: limit.acquire(), range(24)))
+        self.assertGreater(time.monotonic() - began, 23 / 50 - BACKDATE_SECONDS_MAX)
 
     def test_timers_of_the_largest_size_are_claimed_together(self):
         """Many timers of the greatest size are claimed together."""

@@ -21,7 +21,7 @@ from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
 from uring.client.sync import Client
 from uring.client.values import key_bytes
-from uring.recipes import ephemeral_keys
+from uring.recipes import ephemeral_keys, rate_limits
 
 PAGE_KEYS = 1000
 LEFT_OUT = "{count} keys of running locks, elections and workers were left out"
@@ -50,7 +50,8 @@ class Export:
                 if is_running and not self._includes_running:
                     self.left_out += 1
                 elif not item.lease or item.lease in ttls:  # otherwise, the key has just expired
-                    record = Record(item.key, item.value, ttls.get(item.lease))
+                    value = rate_limits.portable_value(item.key, item.value, item.version)
+                    record = Record(item.key, value, ttls.get(item.lease))
                     is_clear = record.is_running() == is_running
                     yield record if is_clear else evolve(record, running=is_running)
             cursor = page.cursor or ""

@@ -44,6 +44,12 @@ class Now(NamedTuple):
     wall: float
     monotonic: float
 
+    def to_wall(self, monotonic: float) -> float:
+        return self.wall + (monotonic - self.monotonic)
+
+    def to_monotonic(self, wall: float) -> float:
+        return self.monotonic + (wall - self.wall)
+
 
 class _Key(NamedTuple):
     """The key of a limit; its version is 0 if it does not exist."""

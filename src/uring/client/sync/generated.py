@@ -1269,7 +1269,7 @@ class RateLimit(Facade, core="uring.client.rate_limits.rate_limit.RateLimit"):
     def acquire(self, cost: int = 1, *, wait: float | timedelta | None = None) -> None:
         """Wait until the rate limit allows another call, and count that call against the limit.
 
-        Raises UringError if no node responds.
+        A caller that is cancelled is not counted.  Raises UringError if no node responds.
 
         :param cost: How many calls to count.  A cost above the limit's ``burst`` raises ValueError.
         :param wait: The longest acceptable wait, in seconds or as a timedelta.  If the wait would

@@ -29,6 +29,10 @@ class RateLimitTestCase(TimersTestCase):
     def rounded(self):
         return [round(each, 1) for each in self.grants]
 
+    def most_within(self, seconds):
+        grants = self.grants
+        return max(sum(start <= each < start + seconds for each in grants) for start in grants)
+
 
 class RateLimitTests(RateLimitTestCase):
     def test_waiters_of_all_processes_get_the_burst_and_then_the_rate(self):

@@ -1,0 +1,33 @@
+"""The exception with which a rate limit refuses a call."""
+
+from __future__ import annotations
+
+from uring.client.argument_checks import check_seconds, check_text
+
+REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
+RETRY_SECONDS_MAX = 2 * REFILL_SECONDS_MAX
+
+
+class RateLimited(Exception):
+    """The rate limit has no room for the call within the ``wait`` time.
+
+    If a job lets this exception propagate, the job is rescheduled for when the limit has room.
+    That does not count as a failure.
+
+    :ivar name: The name of the rate limit.
+    :ivar retry_after: How many seconds until the call would be allowed, unless another caller takes
+        the slot first.
+    """
+
+    def __init__(self, name: str, retry_after: float, interval: float = 0.0) -> None:
+        super().__init__(name, retry_after, interval)
+        self.name = check_text("the name of a rate limit", name)
+        self.retry_after = check_seconds("retry_after", retry_after, 0, RETRY_SECONDS_MAX)
+        self._interval = interval
+        """The seconds that the call costs; 0 if the program has created this exception itself."""
+        self._wait = 0.0
+        self._next_slot_in = self.retry_after
+        """Like ``retry_after``, but without the callers that wait in this process."""
+
+    def __str__(self) -> str:
+        return f"the rate limit {self.name!r} is exhausted; retry in {self.retry_after:.3f} s"

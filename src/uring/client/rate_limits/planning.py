@@ -1,0 +1,120 @@
+"""Decides which of a client's waiting callers get a slot, and which cannot get one in time."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from attrs import define
+
+from uring.client.rate_limits.storage import Now
+from uring.recipes.rate_limits import ROUNDING_SECONDS, Call, State
+from uring.runtime.base import Condition
+
+BACKDATE_SECONDS_MAX = 0.1
+"""When a write is retried after a conflict, its slots may be backdated by this many seconds."""
+
+
+class Slot(NamedTuple):
+    """A call that has been counted against the limit."""
+
+    call: Call
+    wall: float
+    due: float
+    """The time of the call on the monotonic clock."""
+    is_delayed: bool
+    """Whether it was reserved in advance, so that a pause may have begun since."""
+
+
+@define(eq=False)
+class Waiter:
+    """A call of ``acquire``.  Its times are on the monotonic clock."""
+
+    call: Call
+    wait: float
+    since: float
+    changed: Condition
+    expected: float = -math.inf
+    """The estimated time of its slot."""
+    slot: Slot | None = None
+    error: Exception | None = None
+    has_left: bool = False
+
+    @property
+    def deadline(self) -> float:
+        return self.since + self.wait
+
+    @property
+    def needs_slot(self) -> bool:
+        return self.slot is None and self.error is None and not self.has_left
+
+
+class Plan(NamedTuple):
+    """The slots that one transaction reserves, and the state that it leaves behind."""
+
+    slots: dict[Waiter, Slot]
+    state: State
+    now: Now
+    retry_at: float
+    """The time on the monotonic clock from which another slot can be reserved."""
+
+
+class Round(NamedTuple):
+    """The work for one transaction."""
+
+    waiters: Sequence[Waiter]
+    unused: Sequence[Slot]
+    began: float
+    last_due: float
+    """The time of the last slot that this client has reserved."""
+
+    def plan(self, state: State, now: Now) -> tuple[State, Plan]:
+        """Refund the unused slots, and reserve those within the horizon, in order of arrival."""
+        for slot in sorted(self.unused, key=lambda each: each.wall, reverse=True):
+            state = state.refund(now.wall, slot.call, slot.wall)
+        earliest = now.wall - min(now.monotonic - self.began, BACKDATE_SECONDS_MAX)
+        slots: dict[Waiter, Slot] = {}
+        retry_at = math.inf
+        for waiter in (each for each in self.waiters if each.needs_slot):
+            state = state.at_rate(now.wall, waiter.call.interval)
+            if (turn_end := _gives_way_until(state, now, waiter)) is not None:
+                retry_at = min(retry_at, turn_end)
+                continue
+            reserved, time = state.reserve(earliest, waiter.call)
+            if _is_too_late(time, now, waiter):
+                continue
+            since = now.to_wall(max(waiter.since, self.last_due))
+            reservable_from = state.reservable_from(now.wall, waiter.call, since)
+            if reservable_from > now.wall + ROUNDING_SECONDS:
+                retry_at = min(retry_at, reservable_from)
+                break
+            state = reserved
+            is_delayed = time > now.wall + ROUNDING_SECONDS
+            slots[waiter] = Slot(waiter.call, time, now.to_monotonic(time), is_delayed)
+        return state, Plan(slots, state, now, now.to_monotonic(retry_at))
+
+    def forecast(self, plan: Plan) -> list[Waiter]:
+        """Set ``expected`` for the waiters without a slot, and return those that must give up."""
+        now = plan.now
+        state = plan.state
+        waiters = [each for each in self.waiters if each.needs_slot and each not in plan.slots]
+        waiters.sort(key=lambda each: _gives_way_until(plan.state, now, each) is not None)
+        refused = []
+        for waiter in waiters:
+            reserved, time = state.reserve(now.wall, waiter.call)
+            waiter.expected = now.to_monotonic(time)
+            if _is_too_late(time, now, waiter):
+                refused.append(waiter)
+            else:
+                state = reserved
+        return refused
+
+
+def _gives_way_until(state: State, now: Now, waiter: Waiter) -> float | None:
+    return state.gives_way_until(now.wall, waiter.call, waiter.wait, now.to_wall(waiter.deadline))
+
+
+def _is_too_late(time: float, now: Now, waiter: Waiter) -> bool:
+    """A slot that is free now is never too late: ``wait`` does not limit the time of requests."""
+    return time > max(now.wall, now.to_wall(waiter.deadline)) + ROUNDING_SECONDS

@@ -1,0 +1,220 @@
+"""The callers of one client that wait for a rate limit.
+
+They wait here, where leaving costs nothing, until their slots are within the horizon.  A slot that
+its caller does not use goes to the next caller, or is refunded.
+"""
+
+from __future__ import annotations
+
+import math
+from copy import copy
+from typing import TYPE_CHECKING
+
+from uring.client.rate_limits.errors import RETRY_SECONDS_MAX, RateLimited
+from uring.client.rate_limits.planning import Plan, Round, Slot, Waiter
+from uring.client.rate_limits.storage import Storage
+from uring.recipes.rate_limits import ROUNDING_SECONDS, Call, State
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+LATE_SECONDS = 0.25
+"""A caller that is this late for its slot, as after a failover, exchanges it for a new one."""
+LATE_SHARE = 0.01
+"""With a slow limit, a caller may instead be late by this share of the time between two calls."""
+JITTER_SECONDS = 0.02
+"""Calls may catch up by this much, or each timer that fires late would lower the rate."""
+ROUND_SECONDS_MIN = 0.05
+"""While callers only wait, the slots of this many seconds are reserved together."""
+ROUND_SECONDS_MAX = 30.0
+"""The state is read at least this often, because a refund can bring a slot forward."""
+CLOSE_SECONDS = 2.0
+"""How long a client that is closing waits for its refunds."""
+
+
+class Queue:
+    """The callers of one limit.  When all have left, the next caller creates a new queue."""
+
+    def __init__(self, context: Context, name: str) -> None:
+        self._runtime = context.runtime
+        self._queues = context.state.shared(Queue)
+        self._storage = Storage.of(context)
+        self._name = name
+        self._waiters: dict[Waiter, None] = {}
+        self._unused: list[Slot] = []
+        self._returned = State()
+        """Counts the calls at the times at which they returned, on the monotonic clock."""
+        self._last_due = -math.inf
+        self._needs_round = False
+        self._is_in_round = False
+        self._is_serving = False
+        self._changed = Condition(self._runtime)
+
+    @classmethod
+    def of(cls, context: Context, name: str) -> Queue:
+        queues = context.state.shared(cls)
+        if name not in queues:
+            queues[name] = cls(context, name)
+            context.state.resources[queues[name]] = None
+        return queues[name]
+
+    # -- in the caller's task --------------------------------------------------------------------
+
+    async def acquire(self, call: Call, wait: float) -> None:
+        """Return at the time of a slot, or raise RateLimited if that is beyond ``wait`` seconds."""
+        waiter = Waiter(call, wait, self._runtime.seconds(), Condition(self._runtime))
+        self._waiters[waiter] = None
+        tolerance = max(LATE_SECONDS, LATE_SHARE * call.interval)
+        try:
+            while True:
+                slot = await self._until_due(waiter)
+                if not (slot.is_delayed and await self._storage.is_paused(self._name)):
+                    if await self._pace(call, slot.due + tolerance):
+                        break
+                    tolerance *= 2  # or a process that is always slow would get nothing
+                waiter.slot = None
+                self._unused.append(slot)
+        except GeneratorExit:  # the loop has ended, or belongs to the parent process
+            raise
+        except BaseException:
+            self._leave(waiter)
+            raise
+        waiter.slot = None
+        self._leave(waiter)
+
+    async def _until_due(self, waiter: Waiter) -> Slot:
+        self._request_round()
+        while waiter.error is None:
+            if waiter.slot is None:
+                await waiter.changed.wait()
+            elif (delay := waiter.slot.due - self._runtime.seconds()) > ROUNDING_SECONDS:
+                await waiter.changed.wait(delay)  # it may get an earlier slot
+            else:
+                return waiter.slot
+        raise waiter.error
+
+    async def _pace(self, call: Call, latest: float) -> bool:
+        """Keep late callers from returning together.  Return False if ``latest`` is too soon."""
+        while True:
+            now = self._runtime.seconds()
+            before = self._returned.at_rate(now, call.interval)
+            self._returned = before
+            after, time = before.reserve(now - JITTER_SECONDS, call)
+            if max(now, time) > latest:
+                return False
+            if time <= now + ROUNDING_SECONDS:
+                self._returned = after
+                return True
+            await self._runtime.sleep(time - now)
+
+    def _leave(self, waiter: Waiter) -> None:
+        waiter.has_left = True
+        del self._waiters[waiter]
+        if waiter.slot is not None:
+            self._pass_on(waiter.slot)
+        if not self._waiters:
+            self._changed.notify()
+
+    def _pass_on(self, slot: Slot) -> None:
+        """Move each later caller up by one slot, because only the last can be refunded in full."""
+        now = self._runtime.seconds()
+        spare: Slot | None = slot._replace(is_delayed=True)
+        moved = []
+        for waiter in self._waiters if now < slot.due + JITTER_SECONDS else ():
+            if spare is None:
+                break
+            held = waiter.slot
+            if held is None:
+                can_use = waiter.needs_slot and spare.due <= waiter.deadline
+            else:
+                can_use = held.due > max(spare.due, now + ROUNDING_SECONDS)
+            if can_use and waiter.call == spare.call:
+                waiter.slot = spare
+                spare = held
+                moved.append(waiter)
+        if spare is not None:
+            self._unused.append(spare)
+            self._request_round()
+        for waiter in moved:
+            waiter.changed.notify()
+
+    # -- in the background -----------------------------------------------------------------------
+
+    def _request_round(self) -> None:
+        self._needs_round = True
+        if self._is_serving:
+            self._changed.notify()
+        else:
+            self._is_serving = True
+            self._runtime.spawn(self._serve())
+
+    async def _serve(self) -> None:
+        try:
+            while self._waiters or self._unused:
+                delay = await self._run_round() - self._runtime.seconds()
+                await self._changed.until(
+                    lambda: self._needs_round or not self._waiters,
+                    min(max(delay, ROUND_SECONDS_MIN), ROUND_SECONDS_MAX),
+                )
+        finally:
+            del self._queues[self._name]
+
+    async def _run_round(self) -> float:
+        """Reserve and refund slots in one transaction, and return the time of the next round."""
+        waiters = [each for each in self._waiters if each.needs_slot]
+        work = Round(waiters, self._unused, self._runtime.seconds(), self._last_due)
+        self._unused = []  # never retried, because a refund that failed may still have been applied
+        self._needs_round = False
+        if not work.waiters and not work.unused:
+            return math.inf
+        self._is_in_round = True
+        try:
+            plan = await self._storage.update(self._name, work.plan)
+        except Exception as error:
+            return self._fail(error)
+        else:
+            self._deliver(work, plan)
+            return plan.retry_at
+        finally:
+            self._is_in_round = False
+            self._changed.notify()
+
+    def _deliver(self, work: Round, plan: Plan) -> None:
+        refused = work.forecast(plan)
+        for waiter in refused:
+            waiter.error = self._refusal(waiter, plan)
+        spare = []
+        for waiter, slot in plan.slots.items():
+            self._last_due = slot.due
+            if waiter.needs_slot:
+                waiter.slot = slot
+            else:
+                spare.append(slot)
+        for slot in spare:
+            self._pass_on(slot)
+        for waiter in (*plan.slots, *refused):
+            waiter.changed.notify()
+
+    def _refusal(self, waiter: Waiter, plan: Plan) -> RateLimited:
+        retry_after = min(waiter.expected - plan.now.monotonic, RETRY_SECONDS_MAX)
+        refusal = RateLimited(self._name, retry_after, waiter.call.seconds)
+        refusal._wait = waiter.wait
+        refusal._next_slot_in = plan.state.slot(plan.now.wall, waiter.call) - plan.now.wall
+        return refusal
+
+    def _fail(self, error: Exception) -> float:
+        """Fail the callers whose turn has come; the others may outlast the outage."""
+        now = self._runtime.seconds()
+        retry_at = math.inf
+        for waiter in [each for each in self._waiters if each.needs_slot]:
+            if waiter.expected > now:
+                retry_at = min(retry_at, waiter.expected)
+            elif waiter.needs_slot:
+                waiter.error = copy(error)
+                waiter.changed.notify()
+        return retry_at
+
+    async def _abandon(self) -> None:
+        await self._runtime.sleep(0)  # callers that were just cancelled leave first
+        await self._changed.until(lambda: not self._unused and not self._is_in_round, CLOSE_SECONDS)
