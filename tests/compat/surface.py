@@ -3,6 +3,7 @@
 python -m tests.compat.surface > tests/compat/releases/VERSION.txt
 
 Then remove the lines of internal attributes that have the name of a word in the manual.
+Finally, append the record's checksum to releases.sha256.
 """
 
 import inspect
@@ -31,6 +32,7 @@ MODULES = (
     "uring.server.embedded",
     "uring.server.options",
     "uring.server.process",
+    "uring.store.binding",
     "uring.store.leveldb_binding",
     "uring.testing",
 )

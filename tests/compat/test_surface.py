@@ -1,5 +1,6 @@
 """Everything that a release has offered still exists."""
 
+import hashlib
 import inspect
 import warnings
 from functools import reduce
@@ -84,6 +85,15 @@ class SurfaceTests(TestCase):
         response = await treq.get(f"http://{node.endpoint}/metrics", persistent=False)
         present = set(surface.metrics(await response.text()))
         self.assertEqual(sorted(recorded("metric") - present), [])
+
+
+class RecordTests(SynchronousTestCase):
+    def test_no_record_has_changed_since_its_release(self):
+        """A rename that also edits the records would otherwise pass.  Never update a checksum."""
+        lines = Path(__file__).with_name("releases.sha256").read_text().splitlines()
+        expected = {name: checksum for checksum, name in map(str.split, lines)}
+        found = {it.name: hashlib.sha256(it.read_text().encode()).hexdigest() for it in RELEASES}
+        self.assertEqual(found, expected)
 
 
 class CheckerTests(SynchronousTestCase):
