@@ -21,7 +21,7 @@ from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
-from uring.recipes import assignments, partitions, timers
+from uring.recipes import assignments, partitions, timer_history, timers
 from uring.recipes.schedules.history import HISTORY_LENGTH
 from uring.ring import model as ring
 from uring.ring import plans, transfers
@@ -88,6 +88,7 @@ _FIXED = {
         "default `max_items`, blocking client": number(THREADS_MAX),
         "default `max_items`, asyncio and Twisted": number(TASKS_MAX),
         "attempts in a schedule's history": number(HISTORY_LENGTH),
+        "timers with a history, per set": number(timer_history.NAMES_MAX),
         "a timer's or item's data, as JSON": size(DATA_BYTES_MAX),
         "a timer's name": size(timers.NAME_BYTES_MAX),
         "a timer set's name": size(timers.SET_NAME_BYTES_MAX),

@@ -6,7 +6,7 @@ The tables in docs/reference/errors.md are generated from the docstrings of thes
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import wraps
 from typing import ParamSpec, TypeVar
 
@@ -25,6 +25,8 @@ class UringError(Exception):
     """True if the request definitely had no effect; False if it may have, or still might."""
     retry_after: int | None = None
     """Seconds to wait before retrying; None if waiting will not help."""
+    unconfirmed: Sequence[str] = ()
+    """If ``Timers.set_many`` has failed, the names of the timers that may not have been set."""
 
     def __init__(self, detail: str = "", retry_after: int | None = None) -> None:
         """Create the error; ``retry_after`` overrides the class's default."""

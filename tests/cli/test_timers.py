@@ -3,6 +3,8 @@
 import json
 import queue
 import subprocess
+import threading
+from datetime import UTC, datetime, timedelta
 
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
@@ -32,6 +34,26 @@ class TimerTests(CommandTestCase):
         self.timers("cancel", "mail", "order/17")
         for command in ("cancel", "show"):
             self.assertIn("has no timer", self.timers(command, "mail", "order/17", code=1))
+
+    def test_overdue_timer_is_late_unless_it_is_running(self):
+        timers = self.client.timers("mail")
+        timers.set("ada", at=datetime.now(UTC) - timedelta(hours=1))
+        self.assertRegex(self.timers("list", "mail"), r"ada .* late\n")
+        self.assertRegex(self.timers("show", "mail", "ada"), r"state +late\n")
+        runs = queue.Queue()
+        finish = threading.Event()
+        self.addCleanup(finish.set)
+        timers.start(lambda run: runs.put(run) or finish.wait())
+        runs.get(timeout=WAIT_SECONDS)
+        self.assertRegex(self.timers("list", "mail"), r"ada .* ok\n")
+        finish.set()
+
+    def test_keep_0_deletes_the_history_without_a_worker(self):
+        timers = self.client.timers("mail", keep=3600)
+        timers.set("ada", after=60)
+        timers.cancel("ada")
+        self.timers("keep", "mail", "0")
+        self.assertEqual([each.key for each in self.client.keys("timers")], ["timers/mail/options"])
 
     def test_refused(self):
         cases = {

@@ -16,12 +16,13 @@ from uring.auth.tokens import Access
 from uring.engine.callbacks import Check, Done, one_by_one
 from uring.engine.interface import Position
 from uring.engine.metrics import Measures
-from uring.errors import Conflict, NotFound, Unavailable, UringError
+from uring.errors import Conflict, DiskFull, NotFound, Unavailable, UringError
 from uring.keyspace import idempotency
 from uring.keyspace.commands import Command, Query
 from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.keys import auth_revision
 from uring.keyspace.state_machine import RULES, StateMachine
+from uring.node.maintenance.disk_space import grows
 from uring.watch import Hub, Sink, Subscription, Watch
 from uring.watch.recent_changes import History
 
@@ -82,6 +83,8 @@ class FakeEngine:
     access: Access = field(factory=Access)
     hub: Hub = field(init=False)
     error: UringError | None = None
+    is_full: bool = False
+    """Whether commands that store data are refused."""
     stopping: bool = False
     holding: bool = False
     held: list[Callable[[], None]] = field(factory=list)
@@ -160,6 +163,8 @@ class FakeEngine:
 
     def _apply(self, commands: Sequence[Command], done: Done, check: Check | None = None) -> None:
         problem = None if check is None else check(commands)[0]
+        if self.is_full and any(grows(each, self.state) for each in commands):
+            problem = DiskFull("the quota is used up")
         if problem is not None:
             done([problem])
             return

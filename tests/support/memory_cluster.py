@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import unquote
 
 from twisted.internet import error
 from twisted.internet.defer import Deferred, fail, succeed
@@ -17,6 +18,7 @@ from twisted.internet.task import Clock, LoopingCall
 from tests.support.fake_engine import FakeEngine
 from tests.support.rest import Response, as_command, as_message, as_response
 from uring.api.client_limits import Limits
+from uring.api.schema.timer_counts import GetTimers
 from uring.api.websocket.session import Session
 from uring.client import Client
 from uring.client.websocket_session import WebSocketSession
@@ -96,6 +98,10 @@ class MemoryCluster:
         if url.endswith(b"/cluster"):
             members = [{"wall_time": self.clock.seconds() + it, "age": 0} for it in self.skews]
             return succeed(Response(200, json.dumps(members).encode()))
+        if b"/timers/" in url and b"/kv" not in url:
+            task = GetTimers(unquote(url.decode().rpartition("/")[2]))
+            answer = Deferred.fromCoroutine(task.run(self.engine))
+            return answer.addCallback(lambda it: Response(200, json.dumps(it[1]).encode()))
         name, fields = as_command(method, url.decode(), options.get("data"))
         if name != "Stamp":
             self.asked.append(name)

@@ -38,13 +38,16 @@ class Problem:
         self._logged_at = -math.inf
         self._board: _Board | None = None
 
-    def report(self, text: str) -> None:
-        """``text`` completes the subject to a sentence, such as "cannot be relayed: REASON"."""
+    def report(self, text: str, *, is_certain: bool = False) -> None:
+        """``text`` completes the subject to a sentence, such as "cannot be relayed: REASON".
+
+        Pass ``is_certain`` to skip the grace period.
+        """
         runtime = self._context.runtime
         now = runtime.seconds()
         if self._since is None:
             self._since = now
-        if now < self._since + self._grace:
+        if now < self._since + self._grace and not is_certain:
             return
         text = " ".join(text.split())[:TEXT_LENGTH].encode(errors="replace").decode()
         if now >= self._logged_at + LOG_SECONDS:

@@ -73,7 +73,7 @@ def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
                 f"uring schedules pause {name}  # prevents further attempts",
             ],
         )
-    if last and last["error"]:
+    if last and last["error"] and not found.get("snoozed"):
         has_timed_out = found.get("hanging") and last["error"].startswith("TimeoutError")
         outcome = "exceeded its time limit" if has_timed_out else "failed"
         yield Finding(

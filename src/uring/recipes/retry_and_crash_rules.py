@@ -22,15 +22,19 @@ ISOLATED_CRASHES = 3
 ISOLATION_MS, ISOLATION_MS_MAX = 60_000, 3_600_000
 """How long other jobs wait for that attempt, which doubles with each crash, and the maximum."""
 
-INTERRUPTED = "interrupted: its process has ended, or has lost the run"
+INTERRUPTION = "interrupted: "
+"""The start of each error that is not the job's fault."""
+INTERRUPTED = f"{INTERRUPTION}its process has ended, or has lost the run"
 GIVEN_UP = "given up: its process has ended in the last attempt that max_attempts allows"
 TIMED_OUT = "TimeoutError: the job has not ended within its time limit"
 
-Outcome: TypeAlias = Literal["succeeded", "failed", "interrupted", "cancelled"]
+Outcome: TypeAlias = Literal["succeeded", "failed", "interrupted", "cancelled", "skipped"]
 
 
-def outcome_of(error: str | None) -> Outcome:
-    return "succeeded" if error is None else "interrupted" if error == INTERRUPTED else "failed"
+def outcome_of(error: str | None, is_skipped: bool = False) -> Outcome:
+    if error is None:
+        return "skipped" if is_skipped else "succeeded"
+    return "interrupted" if error.startswith(INTERRUPTION) else "failed"
 
 
 def retry_pause(failures: int) -> int:

@@ -15,6 +15,8 @@ from uring.recipes.timers import Keys, Record
 
 EVENTS_MAX, TRACEBACKS_MAX, DATA_BYTES_MAX = 20, 3, 512
 """The limits for one name."""
+NAMES_MAX = 250_000
+"""The number of names that have a history in one set.  The oldest histories are deleted first."""
 
 
 class SetOptions(Stored, frozen=True):
@@ -42,6 +44,12 @@ class Event(Stored, frozen=True):
     error: str | None = None
     traceback: str | None = None
     data: msgspec.Raw = msgspec.Raw(b"null")
+    is_skipped: bool = False
+    """This is no value of ``outcome``, because 0.5.1 could not read the history otherwise."""
+
+    @property
+    def shown_outcome(self) -> Outcome:
+        return "skipped" if self.is_skipped else self.outcome
 
     @classmethod
     def about(cls, record: Record, outcome: Outcome, process: str, started: int, now: int) -> Event:

@@ -99,6 +99,8 @@ class Record(Stored, frozen=True):
     """The due time of a recurring timer's last run, if that was given up."""
     traceback: str | None = None
     """The end of the traceback that belongs to ``error``."""
+    snoozes: int = 0
+    """How often the job has snoozed its run for ``due``."""
 
     @property
     def is_recurring(self) -> bool:
@@ -147,13 +149,18 @@ class Record(Stored, frozen=True):
                 due = latest_due(self.timetable.after, due, now)
         return replace(self, due=due, attempts=self.past_attempts + 1, is_padded=False)
 
-    def interrupt(self) -> Self:
+    def interrupt(self, until: int = 0) -> Self:
         """Record that the worker has given the attempt back, for example at its shutdown."""
-        return replace(self, uncounted=self.uncounted + 1)
+        return replace(self, start=max(self.start, until), uncounted=self.uncounted + 1)
+
+    def postpone(self, until: int) -> Self:
+        """Take the attempt back, and start it again later."""
+        return replace(self, start=until)._with_attempts(self.attempts - 1)
 
     def snooze(self, until: int) -> Self:
-        """Take the attempt back, and start it again later."""
-        return replace(self, start=until, crashes=0)._with_attempts(self.attempts - 1)
+        """Postpone the attempt at the job's request.  The timer then does not count as failed."""
+        snoozed = replace(self, crashes=0, error=None, traceback=None, snoozes=self.snoozes + 1)
+        return snoozed.postpone(until)
 
     def retry(self, now: int) -> Self:
         """Make the failed run due ``now``; return this record itself if there is none."""
@@ -205,9 +212,8 @@ class Record(Stored, frozen=True):
         # A timer that is catching up queues behind those that are due already.
         start = self._after_pause(max(due, now), now)
         failed_due = None if self.error is None else self.due
-        return replace(
-            self, due=due, start=start, attempts=0, failures=0, uncounted=0, failed_due=failed_due
-        )
+        fresh = replace(self, attempts=0, failures=0, uncounted=0, snoozes=0)
+        return replace(fresh, due=due, start=start, failed_due=failed_due)
 
     def _after_pause(self, time: int, now: int) -> int:
         pause = crash_pause(self.crashes)
@@ -223,6 +229,7 @@ class Keys:
         self.run, self.failed = f"{self.prefix}run/", f"{self.prefix}failed/"
         self.worker, self.options = f"{self.prefix}worker/", f"{self.prefix}options"
         self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
+        self.history_prefixes = (self.history, self.expiry)
         self.outbox = f"{self.prefix}outbox/"
 
     def worker_key(self, lease: int) -> str:

@@ -147,7 +147,8 @@ class EarlierReleaseTests(SchedulesTestCase):
         self.assertEqual(
             again,
             json.loads(self.STORED)
-            | {"external": False, "uncounted": 0, "retry_at": None, "is_snoozed": False},
+            | {"external": False, "uncounted": 0, "retry_at": None, "is_snoozed": False}
+            | {"snoozes": 0},
         )
         self.put(STATE + "job", self.STORED)
         self.process("a", cron="0 3 * * *", zone="Europe/Berlin", missed="all")

@@ -1,6 +1,7 @@
 """The guide's hooks work with the SDKs of Sentry and OpenTelemetry."""
 
 import logging
+from contextlib import contextmanager
 
 import sentry_sdk
 from opentelemetry import trace
@@ -38,6 +39,24 @@ class SdkTests(SynchronousTestCase):
         self.client.schedule("export", every=360 * 86400, retries=1, backoff=(0, 0)).start(job)
         self.node.advance(days=360)
         return runs[0]
+
+    def test_failure_is_logged_once_and_inside_the_hooks(self):
+        events = []
+        handler = logging.Handler(logging.ERROR)
+        handler.emit = lambda record: events.append("logged")
+        logging.getLogger("uring").addHandler(handler)
+        self.addCleanup(logging.getLogger("uring").removeHandler, handler)
+
+        @self.client.around_jobs
+        @contextmanager
+        def hook(run):
+            try:
+                yield
+            finally:
+                events.append("closed")
+
+        self.run_twice("")
+        self.assertEqual(events, ["logged", "closed", "closed"])
 
     def test_sentry_gets_one_error_with_the_run_and_the_check_ins(self):
         events = []

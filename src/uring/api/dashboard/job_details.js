@@ -24,10 +24,10 @@ function historyPart(history, absence, shownTraceback) {
   return part("History", ...history.length ? [durationChart(history), attemptList(history, shownTraceback)] : [element("p", "empty", absence)]);
 }
 
-function reasonOf({ state, next, claim, last, attempts, error }, workers) {
+function reasonOf({ state, next, claim, last, attempts, snoozes, error }, workers) {
   const unserved = workers === 0 ? " No worker runs this set." : "";
   switch (state) {
-    case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${unserved}`;
+    case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${snoozes ? ` Its job has snoozed it ${counted(snoozes, "time")}.` : ""}${unserved}`;
     case "retrying": return `Attempt ${attempts} failed. It is retried ${relative(next)}.${unserved}`;
     case "late": return `It should have started ${relative(next)}.${unserved || (workers ? " The workers cannot keep up." : "")}`;
     case "running": return `It has been running in ${claim.process} for ${duration(ago(claim.started))}.`;

@@ -5,7 +5,7 @@ import { button, element, having, icon } from "./page.js";
 
 const SIGNS = {
   waiting: ["clock", ""], paused: ["pause", ""], running: ["follower", "busy"], succeeded: ["ok", "good"], failed: ["bad", "bad"],
-  cancelled: ["away", ""], gone: ["away", ""],
+  cancelled: ["away", ""], skipped: ["away", ""], gone: ["away", ""],
 };
 
 export const ago = (time) => Date.now() / 1000 - time;

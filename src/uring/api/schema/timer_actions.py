@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
+from attrs import evolve
+
 from uring.api.schema.arguments import Arguments, ChangingTask, Outcome
 from uring.api.schema.timer_reads import StoredTimer, read_timers
 from uring.api.schema.timer_search import PAGE_TIMERS_MAX, Cursor, NamePart, Search, find_names
@@ -14,7 +16,7 @@ from uring.auth.permissions import Permission
 from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import ATTEMPTS, write
-from uring.errors import Conflict, NotFound, Overloaded
+from uring.errors import Conflict, DiskFull, NotFound, Overloaded
 from uring.keyspace.commands import Compare, DeleteRange, Put, Txn
 from uring.keyspace.records import CLIENT
 from uring.recipes.timer_history import add_cancellation
@@ -36,15 +38,25 @@ class SteerTimer(ChangingTask, frozen=True):
     async def run(self, engine: Engine) -> Outcome:
         keys = _writable(engine, self.name)
         try:
-            await _update(engine, keys, [self.timer], partial(self._changes, keys))
+            await self._steer(engine, keys, partial(self._changes, keys))
+        except DiskFull:
+            if self.action != "cancel":
+                raise
+            await self._steer(engine, keys, lambda it: self._changes(keys, evolve(it, keep=0)))
+        return 200, {"name": self.timer}, None
+
+    async def _steer(
+        self, engine: Engine, keys: Keys, plan: Callable[[StoredTimer], Changes]
+    ) -> None:
+        try:
+            await _update(engine, keys, [self.timer], plan)
         except _Contended:
             if self.action != "cancel":
                 raise
             # A timer that runs without a pause is the one that most needs to be stopped.
             (stored,) = await read_timers(engine, keys, [self.timer])
-            changes = self._changes(keys, stored) | keys.overwrite(self.timer, None)
+            changes = plan(stored) | keys.overwrite(self.timer, None)
             await write(engine, Txn((), _operations(changes)))
-        return 200, {"name": self.timer}, None
 
     def _changes(self, keys: Keys, stored: StoredTimer) -> Changes:
         name, old, now = self.timer, Record.of(stored.timer), int(time.time() * 1000)

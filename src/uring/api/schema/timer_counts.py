@@ -55,9 +55,10 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     keys, now = Keys(name), int(time.time() * 1000)
     late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
     due = prefix_range(keys.due, count_only=True)
-    past, first, late, indexed, workers, runs, failed, all_failed = await read(
+    past, histories, first, late, indexed, workers, runs, failed, all_failed = await read(
         engine,
         prefix_range(keys.history, limit=1),
+        prefix_range(keys.expiry, count_only=True),
         prefix_range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
         replace(due, end=late_end),
         due,
@@ -92,6 +93,7 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         "failed": all_failed.count - harmless,
         "crashing": len(problems["crashing"]),
         "hanging": len(problems["hanging"]),
+        "histories": histories.count,
         "clocks_ahead": _clocks_ahead(workers),
         "examples": {
             kind: [{"timer": timer, "detail": found[timer]} for timer in [*found][:EXAMPLES_MAX]]

@@ -103,6 +103,7 @@ def summary(stored: StoredTimer, now: int) -> dict[str, Any] | None:
         "every": timetable and timetable.every and timetable.every / 1000,
         "zone": timetable and timetable.zone,
         "attempts": record and record.past_attempts,
+        "snoozes": record and record.snoozes,
         "error": record and record.error,
         "can_retry": bool(record and is_idle and record.retry(now) != record),
         "claim": claim and {"process": claim.process, "started": claim.started / 1000},
@@ -112,8 +113,10 @@ def summary(stored: StoredTimer, now: int) -> dict[str, Any] | None:
 
 def final_state(events: Sequence[Event]) -> str:
     """Return the state of a timer that only the history has."""
-    outcomes = [each.outcome for each in events[:2]]
-    if outcomes[:1] == ["succeeded"]:
+    outcomes = [each.shown_outcome for each in events[:2]]
+    if outcomes[:1] == ["succeeded"] or (
+        outcomes[:1] == ["skipped"] and "cancelled" not in outcomes
+    ):
         return "succeeded"
     # A run can fail after the cancellation.  Processes of 0.4 delete timers without an event.
     return "cancelled" if "cancelled" in outcomes else "gone"
@@ -133,7 +136,7 @@ def _state(stored: StoredTimer, record: Record | None, events: Sequence[Event], 
 
 def _event(event: Event) -> dict[str, Any]:
     return {
-        "outcome": event.outcome,
+        "outcome": event.shown_outcome,
         "due": event.due / 1000,
         "attempt": event.attempt,
         "process": event.process,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from datetime import datetime
 from itertools import islice
 from typing import IO, Any
@@ -38,12 +39,15 @@ from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
 from uring.client.jobs.time_arguments import check_zone
+from uring.client.jobs.timers.history import delete_history
 from uring.client.sync import Client
 from uring.inputs.files import InputError
 from uring.inputs.units import format_duration, parse_duration
 from uring.recipes.due_times import find_zone
+from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import SetOptions, keep_of
-from uring.recipes.timers import Keys
+from uring.recipes.timers import ClaimInfo, Keys
+from uring.runtime import threaded
 
 _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")
@@ -97,7 +101,11 @@ def list_(
         for each in found:
             show_json(asdict(each, recurse=False))
         return
-    rows = [(it.name, _when(it), local_time(it.due.timestamp()), _condition(it)) for it in found]
+    running = _running(client, set_name, prefix)
+    rows = [
+        (it.name, _when(it), local_time(it.due.timestamp()), _condition(it, running))
+        for it in found
+    ]
     show_table(rows, "name", "when", "due", "state")
 
 
@@ -114,8 +122,9 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
         "name": found.name,
         "when": _when(found),
         "due": local_time(found.due.timestamp()),
-        "state": _condition(found),
+        "state": _condition(found, _running(client, set_name, name)),
         "attempts": found.attempts,
+        **({"snoozes": found.snoozes} if found.snoozes else {}),
         "data": msgspec.json.encode(found.data).decode(),
     }
     text = "\n".join(f"{label:9} {one_line(value)}" for label, value in lines.items())
@@ -150,11 +159,13 @@ def history(
 def keep(client: Client, settings: Settings, set_name: str, duration: float | None) -> None:
     """Keep SET's history for DURATION, such as 7d, or print the current setting.
 
-    A DURATION of 0 turns the history off, and workers then delete the stored entries.  A program
-    that passes `keep=` to `client.timers()` overwrites this setting when it starts.
+    A DURATION of 0 turns the history off, and deletes the stored entries.  A program that passes
+    `keep=` to `client.timers()` overwrites this setting when it starts.
     """
     client.timers(set_name)  # checks the name
-    if duration is not None:
+    if duration == 0:
+        threaded.run(delete_history(client._core._context, Keys(set_name)))
+    elif duration is not None:
         client.put(Keys(set_name).options, SetOptions(math.ceil(duration * 1000)).encode())
     seconds = _stored_keep(client, set_name)
     show(settings, {"keep": seconds}, format_duration(seconds))
@@ -301,7 +312,24 @@ def _when(timer: Timer) -> str:
     return timetable_text(timer.cron, timer.every, timer.zone)
 
 
-def _condition(timer: Timer) -> str:
+def _running(client: Client, set_name: str, prefix: str) -> set[str]:
+    """Return the names of the timers that a live worker has claimed."""
+    keys = Keys(set_name)
+    claims = {item.key: ClaimInfo.of(item) for item in client.keys(keys.run + prefix)}
+    workers = {item.key for item in client.keys(keys.worker)}
+    return {
+        key.removeprefix(keys.run)
+        for key, claim in claims.items()
+        if claim is not None and keys.worker_key(claim.lease) in workers
+    }
+
+
+def _condition(timer: Timer, running: set[str]) -> str:
+    start = timer.next_attempt
+    is_overdue = start is not None and start.timestamp() < time.time() - OVERDUE_SECONDS
+    is_late = is_overdue and timer.name not in running
     if timer.error is None:
-        return "ok"
-    return f"{'failed' if timer.failed else 'last error'}: {timer.error}"
+        return "late" if is_late else "ok"
+    if timer.failed:
+        return f"failed: {timer.error}"
+    return f"{'late, ' if is_late else ''}last error: {timer.error}"

@@ -21,7 +21,7 @@ from uring.api.schema.arguments import Outcome, ReadingTask, Task
 from uring.api.schema.assignments import GetAllAssignments
 from uring.api.schema.decode import convert, decode
 from uring.api.schema.schedules import GetSchedules
-from uring.api.schema.timer_counts import GetAllTimers
+from uring.api.schema.timer_counts import GetAllTimers, GetTimers
 from uring.api.schema.values import dumps
 from uring.api.websocket.session import run_commands
 from uring.client.etcd.engine import RunningEngine
@@ -55,6 +55,7 @@ TASKS = (
             lock_holders.ListLeases,
             GetSchedules,
             GetAllTimers,
+            GetTimers,
         ),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
         GetAllAssignments,

@@ -19,9 +19,9 @@ DELAY_SECONDS_MAX = 366 * 24 * 3600
 JITTER = 0.15
 
 
-def check_delay(name: str, delay: Any) -> float:
+def check_delay(name: str, delay: Any, least: float = 0) -> float:
     seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-    return check_seconds(name, seconds, 0, DELAY_SECONDS_MAX)
+    return check_seconds(name, seconds, least, DELAY_SECONDS_MAX)
 
 
 def default_backoff(failures: int) -> float:
@@ -41,8 +41,12 @@ def check_backoff(backoff: Backoff) -> Callable[[int], float | timedelta]:
         raise InvalidValue(f"in backoff={backoff!r}, the first delay exceeds the longest one")
 
     def exponential(failures: int) -> float:
+        if not first and failures == 1:
+            return 0.0
+        # Zero cannot be doubled, so the second delay is then one second.
+        doubled = (first or 0.5) * 2.0 ** min(failures - 1, 64)
         # Jobs that have failed together also spread out once they have reached the longest delay.
-        lowest = min(first * 2.0 ** min(failures - 1, 64), longest * (1 - JITTER))
+        lowest = min(doubled, longest * (1 - JITTER))
         return random.uniform(max(first, lowest), min(longest, lowest / (1 - JITTER)))
 
     return exponential

@@ -10,12 +10,13 @@ from attrs import define
 
 from uring.client.errors import is_transient, parsing
 from uring.client.key_calls import KeyCalls
+from uring.client.problems import Problem
 from uring.client.results import Item, parse_item
 from uring.client.transactions import get_op, holds
 from uring.client.transport.commands import Command
 from uring.client.transport.json_text import Encode, encode, encode_trusted
 from uring.client.transport.requests import Answer
-from uring.errors import Unavailable, UringError
+from uring.errors import DiskFull, Unavailable, UringError
 from uring.runtime.base import Condition, Future, Runtime, Task, resolve
 
 OPERATIONS_MAX = 128
@@ -49,6 +50,10 @@ class _Write:
     result: Future[Outcome | BaseException]
 
 
+def _stores(changes: Sequence[dict[str, Any]]) -> bool:
+    return any("Put" in each for each in changes)
+
+
 class _RepeatableCalls(KeyCalls):
     """Sends no idempotency keys, for each of which the nodes would store all results."""
 
@@ -61,8 +66,10 @@ class _RepeatableCalls(KeyCalls):
 class Writer:
     """Sends one transaction at a time, and collects new writes for the next transaction."""
 
-    def __init__(self, calls: KeyCalls, runtime: Runtime) -> None:
-        self._calls, self._runtime = calls, runtime
+    def __init__(self, calls: KeyCalls, runtime: Runtime, no_space: Problem | None = None) -> None:
+        self._calls = calls
+        self._runtime = runtime
+        self._no_space = no_space
         self._repeatable_calls = _RepeatableCalls(calls._transport, calls._limits)
         self._waiting: dict[_Write, None] = {}
         self._sending: Task[None] | None = None
@@ -145,6 +152,11 @@ class Writer:
         calls = self._calls if any(each.once for each in batch) else self._repeatable_calls
         try:
             outcome = await self._transact(calls, comparisons, changes)
+        except DiskFull as error:
+            if self._no_space is not None:
+                self._no_space.report(f"cannot start or record runs: {error}")
+            self._end([each for each in batch if _stores(each.changes)] or batch, error)
+            return  # deletes still work
         except UringError as error:
             if is_transient(error):
                 raise
@@ -154,6 +166,8 @@ class Writer:
             for write in batch:  # the refusal may concern only one of them
                 await self._send([write])
             return
+        if self._no_space is not None and _stores(changes):
+            self._no_space.resolve()
         if outcome.revision:
             self._expected = len(self._waiting)
         else:

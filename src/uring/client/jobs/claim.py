@@ -15,10 +15,11 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import Outcome, Writer
 from uring.client.jobs.clock import JobClock
 from uring.client.lease_renewal import HeldLease
+from uring.client.problems import Problem
 from uring.client.results import Item
 from uring.client.session import Session
-from uring.client.transactions import compare, delete_op, put_op
-from uring.errors import UringError
+from uring.client.transactions import compare, delete_op, put_op, without_keys
+from uring.errors import DiskFull, UringError
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -33,7 +34,9 @@ class JobSession(Session):
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
-        self.writer = Writer(self.calls, self.runtime)
+        self._no_space = Problem(context, f"the worker in {folder}")
+        self.writer = Writer(self.calls, self.runtime, self._no_space)
+        self._unregistered = Problem(context, f"the worker in {folder}")
         self.clock = JobClock(context, self.publish_soon)
 
     def open(self, *tasks: Awaitable[None]) -> None:
@@ -42,8 +45,29 @@ class JobSession(Session):
     async def _prepare(self) -> None:
         await self.clock.compare(self.ttl)
 
+    async def publish(self) -> None:
+        try:
+            await super().publish()
+        except DiskFull as error:
+            self._unregistered.report(f"cannot register: {error}")
+            raise
+        self._unregistered.resolve()
+
     def _on_closed(self) -> None:
         self.writer.close()
+        self._no_space.resolve()
+        self._unregistered.resolve()
+
+    async def tried(self, work: Awaitable[object]) -> bool:
+        """Return whether ``work`` has succeeded; pause after a transient error."""
+        try:
+            await work
+        except UringError as error:
+            if not is_transient(error):
+                raise
+            await self.runtime.sleep(RETRY_SECONDS)
+            return False
+        return True
 
 
 @define(eq=False)
@@ -57,6 +81,8 @@ class Claim:
     name: str
     key: str
     is_stopping: Callable[[], bool] = lambda: False
+    optional: tuple[str, ...] = ()
+    """The prefixes of keys that are not written while the cluster is full, such as a history."""
 
     async def acquire(
         self,
@@ -128,6 +154,8 @@ class Claim:
             except UringError as error:
                 if not is_transient(error):
                     raise
+                if isinstance(error, DiskFull):
+                    changes = without_keys(changes, self.optional)
                 runtime.log.info("{name} waits: {error}", name=self.name, error=error)
             if lease is not None and lease is not session.lease:
                 break

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+import re
+import sysconfig
 import traceback
+from pathlib import Path
 from types import FrameType
 
-ERROR_LENGTH, TRACEBACK_LENGTH = 500, 4000
+import uring
+
+ERROR_LENGTH = 500
+TRACEBACK_LENGTH = 4000
+_FRAME = re.compile(r'[ |]*File "(.*?)", line ')
+_OMITTED = "  [frames of libraries are omitted]\n"
 
 
 def describe_error(error: BaseException | None) -> str | None:
@@ -20,14 +28,51 @@ def describe_error(error: BaseException | None) -> str | None:
 
 
 def describe_traceback(error: BaseException) -> str:
-    """Format the traceback, omitting uring's leading frames and truncating it to its last part."""
+    """Format the traceback without uring's leading frames, and shorten it if necessary.
+
+    The frames of libraries go first, because the job's own frames say what to fix.
+    """
     frames = error.__traceback__
     while frames and frames.tb_next and _is_own(frames.tb_frame):
         frames = frames.tb_next
-    half = TRACEBACK_LENGTH // 2  # a long message must leave room for the frames
     parts = traceback.format_exception(type(error), error, frames)
-    text = "".join(each if len(each) <= half else f"{each[:half]}...\n" for each in parts)
-    return _storable(text[-TRACEBACK_LENGTH:])
+    parts = _cut(parts, TRACEBACK_LENGTH // 2)  # a long message must leave room for the frames
+    excess = sum(map(len, parts)) - TRACEBACK_LENGTH
+    previous = None
+    for place in _library_frames(parts):
+        if excess <= 0:
+            break
+        note = "" if previous == place - 1 else _OMITTED
+        excess -= len(parts[place]) - len(note)
+        parts[place] = note
+        previous = place
+    if excess > 0:
+        parts = _cut(parts, ERROR_LENGTH)
+    return _storable("".join(parts)[-TRACEBACK_LENGTH:])
+
+
+def _cut(parts: list[str], length: int) -> list[str]:
+    return [each if len(each) <= length else f"{each[:length]}...\n" for each in parts]
+
+
+def _library_frames(parts: list[str]) -> list[int]:
+    """Return the places of the frames that can be omitted.
+
+    An application may be installed like a library, so a function that uring has called is kept.
+    """
+    own = str(Path(uring.__file__).parent)
+    paths = [found[1] if (found := _FRAME.match(each)) else "" for each in parts]
+    return [
+        place
+        for place, path in enumerate(paths)
+        if path.startswith(own)
+        or (_is_library(path) and place > 1 and not paths[place - 1].startswith(own))
+    ]
+
+
+def _is_library(path: str) -> bool:
+    is_installed = "site-packages" in path or "dist-packages" in path
+    return is_installed or path.startswith(("<frozen ", sysconfig.get_path("stdlib")))
 
 
 def _is_own(frame: FrameType) -> bool:

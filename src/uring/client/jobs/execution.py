@@ -15,11 +15,13 @@ from uring.client.jobs.backoff import check_delay, default_backoff
 from uring.client.jobs.crash_isolation import CrashIsolation, Mark
 from uring.client.jobs.error_text import describe_error, describe_traceback
 from uring.client.jobs.hooks import call_async, call_blocking
-from uring.client.jobs.retry_options import GiveUp, Options, Snooze
+from uring.client.jobs.results import Result, RolledBack, gives_up, postponement
+from uring.client.jobs.retry_options import Options, Snooze
 from uring.client.jobs.run import RUN, Run
+from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS, Stalls
 from uring.client.rate_limits.rate_limit import RateLimited, join_queue
 from uring.client.witness.program import MARGIN
-from uring.recipes.retry_and_crash_rules import TIMED_OUT, isolation_time
+from uring.recipes.retry_and_crash_rules import INTERRUPTION, TIMED_OUT, isolation_time
 from uring.runtime.base import Task
 
 if TYPE_CHECKING:
@@ -40,22 +42,7 @@ class Progress(NamedTuple):
     """The number of attempts that count towards ``max_attempts``, including the current one."""
     failures: int
     crashes: int
-
-
-class Result(NamedTuple):
-    """The outcome of one call to a job, which either returned, raised or timed out."""
-
-    seconds: float
-    error: str | None
-    exits: bool = False
-    """Whether the process exits or is killed after this outcome.  That counts as a crash."""
-    retry_in: int | None = None
-    """The delay in milliseconds until the next attempt, or None if the job will not be retried."""
-    traceback: str | None = None
-
-    @property
-    def is_snoozed(self) -> bool:
-        return self.error is None and self.retry_in is not None
+    snoozes: int
 
 
 Record: TypeAlias = Callable[[Result | None], Awaitable[None]]
@@ -65,12 +52,14 @@ class Job:
     """Wraps the user's job function, and runs its attempts.
 
     If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
-    exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns.
+    exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns,
+    and when a pause ends.
     """
 
     def __init__(
         self,
         context: Context,
+        title: str,
         function: Callable[[Run], Any],
         options: Options,
         on_exit: Callable[[BaseException], None],
@@ -82,6 +71,7 @@ class Job:
         self.options, self.isolation = options, CrashIsolation.of(context)
         self.runs: dict[Run, None] = {}
         """The runs that are currently in progress."""
+        self.stalls = Stalls(context, title, on_free)
         self.stuck = 0
         self.is_stopping = self._is_interrupted = False
         self._context, self._runtime, self._function = context, context.runtime, function
@@ -113,6 +103,7 @@ class Job:
                 run._lose("its process is stopping")
             began = self._runtime.seconds()
             run._deadline = began + (self.options.time_limit or math.inf)
+            self.stalls.watch(run)
             call = self._runtime.start(self._call(run), run._returned)
             await self._wait(run, call)
             self._end(run)
@@ -141,12 +132,20 @@ class Job:
         try:
             run._raise_loss()  # the process may have been stopped since its claim
             if self._runtime.has_blocking_work:
-                await self._runtime.call_work(partial(call_blocking, self._function, run), run)
+                call = partial(call_blocking, self._function, run, self._log_failure)
+                await self._runtime.call_work(call, run)
             else:
-                await call_async(self._function, run)
+                await call_async(self._function, run, self._log_failure)
         except BaseException as error:
             return error
         return None
+
+    def _log_failure(self, run: Run, error: BaseException) -> None:
+        """Log a failure while the hooks are open, so that it belongs to their trace and scope."""
+        is_failure = not (isinstance(error, self._runtime.Cancelled) or postponement(error))
+        if is_failure and run.is_held and not run._is_preparing and describe_error(error):
+            run._is_failure_logged = True
+            self._runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
 
     async def _wait(self, run: Run, call: Task[Any]) -> None:
         """Wait until the job has ended, or is stuck.  Cancel it when the run is lost."""
@@ -172,6 +171,7 @@ class Job:
 
     def _end(self, run: Run) -> None:
         self.runs.pop(run, None)
+        self.stalls.unwatch(run)
         run._end()
 
     async def _conclude(
@@ -188,21 +188,7 @@ class Job:
             run._lose("its process is stopping")
         exits = isinstance(error, SystemExit | KeyboardInterrupt)
         kills = self.options.kills and not call.is_done
-        result = None
-        if run._is_overdue:
-            runtime.log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
-            result = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", kills)
-        elif run._loss is not None:
-            runtime.log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
-        elif isinstance(error, Snooze | RateLimited):
-            result = Result(seconds, None, retry_in=await self._snooze_ms(error))
-        elif error is not None and (text := describe_error(error)):
-            result = Result(seconds, text, exits, traceback=describe_traceback(error))
-            runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
-        else:
-            result = Result(seconds, None)
-        if result and result.error and not (run.is_last_attempt or isinstance(error, GiveUp)):
-            result = result._replace(retry_in=self._backoff_ms(run, progress.failures + 1))
+        result = await self._result(run, error, progress, seconds, kills or exits)
         if not call.is_done:
             self.stuck += 1
             self.isolation.keep(run)
@@ -217,10 +203,56 @@ class Job:
         if error is not None and exits:
             self._on_exit(error)
 
-    async def _snooze_ms(self, error: Snooze | RateLimited) -> int:
-        if isinstance(error, Snooze):
-            return math.ceil(error.seconds * 1000)
-        return math.ceil(await join_queue(self._context, error) * 1000)
+    async def _result(
+        self, run: Run, error: BaseException | None, progress: Progress, seconds: float, exits: bool
+    ) -> Result | None:
+        """Decide what the attempt counts as, or return None if the run was lost."""
+        runtime = self._runtime
+        if run._loss is not None and not run._is_overdue:
+            runtime.log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
+            return None
+        if run._is_preparing and (run._is_overdue or error is not None) and not gives_up(error):
+            reason = "its database does not respond" if run._is_overdue else describe_error(error)
+            self.stalls.block(run, str(reason))
+            return Result(seconds, None, retry_in=_ms(FIRST_PAUSE_SECONDS), is_blocked=True)
+        self.stalls.unblock()
+        if run._is_overdue:
+            runtime.log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
+            failure = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", exits)
+        elif (request := postponement(error)) is not None:
+            return await self._postpone(run, request, progress, seconds)
+        elif error is not None and (text := describe_error(error)):
+            failure = Result(seconds, text, exits, traceback=describe_traceback(error))
+            if not run._is_failure_logged:
+                runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
+        else:
+            return Result(seconds, None, is_skipped=run._is_skipped)
+        if run.is_last_attempt or gives_up(error):
+            return failure
+        return failure._replace(retry_in=self._backoff_ms(run, progress.failures + 1))
+
+    async def _postpone(
+        self, run: Run, request: Snooze | RateLimited, progress: Progress, seconds: float
+    ) -> Result:
+        if isinstance(request, RolledBack):
+            cause = request.__cause__ or request
+            reason = str(describe_error(cause))
+            text = f"{RUN} was rolled back, and will be retried: {{reason}}"
+            self._runtime.log.warn(text, reason=reason, **run._log_fields)
+            self.stalls.note_restart(run, run.attempt - progress.attempts, request.seconds, reason)
+            traceback = describe_traceback(cause)
+            return Result(seconds, INTERRUPTION + reason, False, _ms(request.seconds), traceback)
+        self.stalls.note_snooze(run, progress.snoozes + 1)
+        if isinstance(request, Snooze):
+            return Result(seconds, None, retry_in=_ms(request.seconds))
+        delay = await join_queue(self._context, request)
+        if request.name in run._granted_limits:
+            reason = (
+                f"it makes several calls under the rate limit {request.name!r}, and starts from "
+                "the top when one is refused; acquire them together with cost=, or wait for them"
+            )
+            self.stalls.note_restart(run, progress.snoozes + 1, delay, reason)
+        return Result(seconds, None, retry_in=_ms(delay))
 
     def _backoff_ms(self, run: Run, failures: int) -> int:
         try:
@@ -230,13 +262,17 @@ class Job:
                 f"using the default backoff for {RUN}", error, **run._log_fields
             )
             seconds = default_backoff(failures)
-        return math.ceil(seconds * 1000)
+        return _ms(seconds)
 
     async def _outlast(self, run: Run, call: Task[Any]) -> None:
         await call.wait()
         self.stuck -= 1
         self.isolation.leave(run)
         self._on_free()
+
+
+def _ms(seconds: float) -> int:
+    return math.ceil(seconds * 1000)
 
 
 def kill_process() -> None:

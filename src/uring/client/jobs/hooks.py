@@ -8,20 +8,25 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, contextmanager
-from typing import Any
+from typing import Any, TypeAlias
 
 from uring.client.jobs.log_filter import current_job
 from uring.client.jobs.run import RUN, Run
 
+OnError: TypeAlias = Callable[[Run, BaseException], None]
+"""Gets the job's exception before the hooks do."""
 
-def call_blocking(function: Callable[[Any], Any], run: Run, presented: Any) -> None:
+
+def call_blocking(
+    function: Callable[[Any], Any], run: Run, on_error: OnError, presented: Any
+) -> None:
     """Call a blocking job inside the hooks.  ``presented`` is the blocking wrapper for ``run``."""
     token = current_job.set((run.name, run.timer, run.id, run.attempt))
     try:
         if not run._context.job_hooks:
             _check_result(function, function(presented))
             return
-        outcome = _Outcome(run)
+        outcome = _Outcome(run, on_error)
         with outcome.enforced(), ExitStack() as hooks:
             for hook in run._context.job_hooks:
                 hooks.enter_context(hook(presented))
@@ -31,7 +36,7 @@ def call_blocking(function: Callable[[Any], Any], run: Run, presented: Any) -> N
         current_job.reset(token)
 
 
-async def call_async(function: Callable[[Run], Any], run: Run) -> None:
+async def call_async(function: Callable[[Run], Any], run: Run, on_error: OnError) -> None:
     """Await a job inside the hooks.
 
     Run this in its own task, because it sets the ``current_job`` context variable and never resets
@@ -41,7 +46,7 @@ async def call_async(function: Callable[[Run], Any], run: Run) -> None:
     if not run._context.job_hooks:
         await _await_job(function, run)
         return
-    outcome = _Outcome(run)
+    outcome = _Outcome(run, on_error)
     with outcome.enforced():
         async with AsyncExitStack() as hooks:
             for hook in run._context.job_hooks:
@@ -70,8 +75,10 @@ def _check_result(function: object, result: object) -> None:
 
 
 class _Outcome:
-    def __init__(self, run: Run) -> None:
-        self._run, self._was_called = run, False
+    def __init__(self, run: Run, on_error: OnError) -> None:
+        self._run = run
+        self._on_error = on_error
+        self._was_called = False
         self._error: BaseException | None = None
 
     @contextmanager
@@ -82,6 +89,8 @@ class _Outcome:
             yield
         except BaseException as error:
             self._error = error
+            if not isinstance(error, GeneratorExit):
+                self._on_error(self._run, error)
             raise
 
     @contextmanager

@@ -90,7 +90,7 @@ class Service:
         waiter: Waiter | None,
     ) -> None:
         """Begin to ``serve``; without a ``waiter``, in the background."""
-        job = Job(self._context, function, options, self._exit, self._wake)
+        job = Job(self._context, self._title, function, options, self._exit, self._wake)
         if self._serving is not None:
             if self._is_running and not self._is_stopping:
                 raise RuntimeError(f"{self.name!r} is already running; call stop() first")
@@ -102,7 +102,12 @@ class Service:
         time_travel.workers[self] = self._runtime.threadsafe()
         if waiter := waiter or state.shared(Waiter).get(None):
             waiter.add(self)
-        self._serving = self._runtime.start(serve(job), self._ended)
+
+        def ended() -> None:
+            job.stalls.close()
+            self._ended()
+
+        self._serving = self._runtime.start(serve(job), ended)
         self._ended()  # in Twisted, it may have ended already
 
     async def _run(self, start: Callable[[Waiter], None]) -> None:

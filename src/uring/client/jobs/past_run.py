@@ -21,7 +21,7 @@ class PastRun:
     :ivar duration: The duration in seconds, or None if the job never returned or raised.
     :ivar error: A description of the error, or None if there was no error.
     :ivar traceback: The last part of the traceback, if the job raised an exception.
-    :ivar outcome: "succeeded", "failed", "interrupted" or "cancelled".
+    :ivar outcome: "succeeded", "failed", "interrupted", "cancelled" or "skipped".
     :ivar data: The timer's data, unless it was too large to keep in the history.
     """
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Literal
@@ -17,11 +18,12 @@ from uring.recipes.retry_and_crash_rules import Rules
 class Snooze(Exception):
     """Raise this in a job to run the job again after ``seconds``, a number or a timedelta.
 
-    Snoozing is not a failure, and does not count as a retry or an attempt.
+    Snoozing is not a failure, and does not count as a retry or an attempt.  A negative delay counts
+    as 0, since a computed delay may have just passed.
     """
 
     def __init__(self, seconds: float | timedelta) -> None:
-        self.seconds = check_delay("the time to snooze", seconds)
+        self.seconds = max(0.0, check_delay("the time to snooze", seconds, -math.inf))
         super().__init__(self.seconds)
 
 

@@ -57,6 +57,14 @@ class Run(FencedKey):
     _is_overdue: bool = field(default=False, init=False)
     """Whether the run was lost by its time limit."""
     _has_ended: bool = field(default=False, init=False)
+    _is_preparing: bool = field(default=False, init=False)
+    """Whether an integration has yet to call the user's function.  A fault in that time, such as a
+    database outage, does not count against the job."""
+    _is_skipped: bool = field(default=False, init=False)
+    """Whether an integration has found that the run is a duplicate, or was cancelled."""
+    _is_failure_logged: bool = field(default=False, init=False)
+    _granted_limits: set[str] = field(factory=set, init=False)
+    """The names of the rate limits that have granted a call to this attempt."""
 
     def __attrs_post_init__(self) -> None:
         self._runtime: Runtime = self._context.runtime

@@ -1124,7 +1124,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         ``{"order/17": {"after": 60}}``.  ``replace`` applies to each timer that does not set it.
 
         All arguments are validated before anything is sent.  The timers are then stored in batches,
-        so some may already be set if UringError is raised.  It is safe to retry the call.
+        so some may already be set if UringError is raised.  Retry only the names in the error's
+        ``unconfirmed`` attribute, because the other timers may have run already.
         """
         self._wait(self._core.set_many, timers, replace=replace)
 

@@ -41,6 +41,7 @@ ROUTES = {
     "ListLeases": "GET /lease",
     "GetSchedules": "GET /schedules",
     "GetAllTimers": "GET /timers",
+    "GetTimers": "GET /timers/:name",
     "GetAllAssignments": "GET /assignments",
     "GetAllPartitions": "GET /partitions",
     "GetPartitions": "GET /partitions/:name",

@@ -41,6 +41,7 @@ class PastAttempt(Attempt):
     """An attempt in the history.  The state, which all processes watch, has no tracebacks."""
 
     traceback: str | None = None
+    is_skipped: bool = False
 
 
 @frozen
@@ -73,6 +74,8 @@ class State:
     """The time at which the failed attempt is retried; None for the default backoff."""
     is_snoozed: bool = False
     """Whether the current attempt starts again, at the time that :class:`Crashes` has."""
+    snoozes: int = 0
+    """How often the job has snoozed the current run."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
@@ -172,13 +175,16 @@ class State:
         state = evolve(self, is_early=False, is_snoozed=False, last=ended, retry_at=retry_at)
         if is_retried:
             return evolve(state, current=ended, failures=self.failures + 1)
-        return evolve(state, current=None, failures=0, uncounted=0)
+        return evolve(state, current=None, failures=0, uncounted=0, snoozes=0)
 
     def interrupt(self) -> Self:
         """Record that the process has given the attempt back, for example at its shutdown."""
         return evolve(self, is_early=False, uncounted=self.uncounted + 1)
 
     def snooze(self) -> Self:
+        return evolve(self.postpone(), snoozes=self.snoozes + 1)
+
+    def postpone(self) -> Self:
         """Processes of 0.4 take this for an interruption, and so retry the run too."""
         return evolve(self, is_early=False, is_snoozed=True)
 

@@ -43,7 +43,8 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
 def view_history(state: State, history: Sequence[bytes | None]) -> list[dict[str, Any] | None]:
     """Return the attempts that are over, the newest first, given the values of their keys."""
     return [
-        {**(_attempt(each) or {}), "traceback": each.traceback, "outcome": outcome_of(each.error)}
+        (_attempt(each) or {})
+        | {"traceback": each.traceback, "outcome": outcome_of(each.error, each.is_skipped)}
         for each in past_attempts(state, history)
     ]
 
@@ -82,6 +83,8 @@ def _view(
         "last": _attempt(state.last),
         "triggered": state.requested is not None,
         "retry_at": not_before / 1000 if not_before / 1000 > now else None,
+        "snoozes": state.snoozes,
+        "snoozed": state.is_snoozed,
         "crashes": crashes.crashes,
         "crashing": crashes.crashes >= SUSPECT_CRASHES,
         "hanging": bool(overdue and is_blocking) or error.startswith(TIMED_OUT),

@@ -30,7 +30,7 @@ async def history(calls: KeyCalls, name: str) -> list[PastRun]:
             None if each.ended is None else (each.ended - each.started) / 1000,
             each.error,
             each.traceback,
-            outcome_of(each.error),
+            outcome_of(each.error, each.is_skipped),
         )
         for each in attempts
     ]

@@ -11,8 +11,9 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.claim import Operations
-from uring.client.jobs.execution import STUCK_MAX, Job, Progress, Result
+from uring.client.jobs.execution import STUCK_MAX, Job, Progress
 from uring.client.jobs.lifecycle import LOOK_SECONDS
+from uring.client.jobs.results import Result
 from uring.client.jobs.run import Run
 from uring.client.jobs.schedules.claim import ScheduleClaim, is_unchanged, put_history, put_state
 from uring.client.jobs.schedules.claim_order import Order, digest
@@ -146,7 +147,7 @@ class Runner:
             return LOOK_SECONDS
         if (start := state.pending) is None:
             return LOOK_SECONDS
-        if not self._job.isolation.is_open(self._wake):
+        if self._job.stalls.is_paused or not self._job.isolation.is_open(self._wake):
             return LOOK_SECONDS
         if not rank and now < start and noted is None and (lead := self._lead(state)):
             if now < start - lead:
@@ -225,7 +226,9 @@ class Runner:
             self._check(run)
             attempt = evolve(attempt, started=worker.clock.now_ms())
             record = partial(self._record, claim, attempt, crashes)
-            progress = Progress(state.counted_attempts, state.failures, crashes.crashes)
+            progress = Progress(
+                state.counted_attempts, state.failures, crashes.crashes, state.snoozes
+            )
             await self._job.attempt(run, progress, mark, record)
         except GeneratorExit:  # in a forked child, for example, which must leave the lease alone
             raise
@@ -265,22 +268,28 @@ class Runner:
     ) -> None:
         """Store the outcome.  That needs no lease, as long as no other attempt has started."""
         state, rules = claim.state, self._job.options.rules
-        if result is None:
-            history = put_history(self.name, state, evolve(attempt, error=INTERRUPTED))
-            no_crash = self._put_crashes(replace(crashes, is_over=True))
-            await claim.release(State.interrupt, lambda _: [*history, *no_crash], needs_lease=True)
-            return
+        result = result or Result(0, INTERRUPTED)
         ended = attempt.started + round(result.seconds * 1000)
         retry_at = None if result.retry_in is None else ended + result.retry_in
+        no_crash = replace(crashes, not_before=retry_at or 0, is_over=True)
+        if result.is_interrupted:
+            interrupted = evolve(attempt, error=result.error)
+            past = PastAttempt(**asdict(interrupted), traceback=result.traceback)
+            writes = [*put_history(self.name, state, past), *self._put_crashes(no_crash)]
+            await claim.release(State.interrupt, lambda _: writes, needs_lease=True)
+            return
         if result.is_snoozed:
-            pause = self._put_crashes(Crashes(state.count, 0, retry_at or 0, is_over=True))
-            await claim.release(State.snooze, lambda _: pause, needs_lease=True)
+            change = State.postpone if result.is_blocked else State.snooze
+            pause = no_crash if result.is_blocked else replace(no_crash, crashes=0)
+            await claim.release(change, lambda _: self._put_crashes(pause), needs_lease=True)
             return
         attempt = evolve(attempt, ended=ended, error=result.error)
         is_noted = self._crashes_key in self._worker.keys or rules.is_last(state.counted_attempts)
 
         def also(item: Item) -> Operations:
-            past = PastAttempt(**asdict(attempt), traceback=result.traceback)
+            past = PastAttempt(
+                **asdict(attempt), traceback=result.traceback, is_skipped=result.is_skipped
+            )
             history = put_history(self.name, state, past)
             if result.exits:
                 return [*history, *self._put_crashes(crashes.one_more(ended))]

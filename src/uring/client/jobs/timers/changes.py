@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -20,7 +20,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.transport.json_text import encode_trusted
-from uring.errors import UringError
+from uring.errors import DiskFull, UringError
 from uring.recipes.timer_history import add_cancellation, keep_of
 from uring.recipes.timers import ClaimInfo, Keys, Record
 from uring.runtime.base import Task
@@ -119,7 +119,11 @@ class Changed(NamedTuple):
 
 
 async def change_timers(
-    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], expects_new: bool = False
+    calls: KeyCalls,
+    keys: Keys,
+    changes: Sequence[TimerChange],
+    expects_new: bool = False,
+    on_done: Callable[[str], object] = lambda name: None,
 ) -> list[Changed]:
     """Apply changes to several distinct timers, in as few transactions as possible.
 
@@ -128,40 +132,73 @@ async def change_timers(
     already have been applied.
 
     If ``expects_new`` is True, the first attempt does not read back the timers that already exist.
-    That makes the request a third smaller.
+    That makes the request a third smaller.  ``on_done`` gets each name whose result is known.
     """
     now = now_ms(calls._transport._runtime)
     pending = [_Pending(keys, each, now) for each in changes]
-    queue, tries = deque(pending), None
+    try:
+        await _apply(calls, deque(pending), expects_new)
+    finally:
+        for each in pending:
+            if each.result:
+                on_done(each.change.name)
+    return [each.result for each in pending if each.result]
+
+
+async def _apply(calls: KeyCalls, queue: deque[_Pending], expects_new: bool) -> None:
+    tries = None
     while queue:
         tries = tries or calls._tries(f"the timer {queue[0].change.name!r}")
         batch = _take_batch(queue)
         if batch:
-            await _send(next(tries), batch, with_reads=not expects_new)
+            try:
+                await _send(next(tries), batch, with_reads=not expects_new)
+            except DiskFull:
+                # A cancellation only deletes keys, apart from its entry in the history.
+                if not any(each.keep and each.change.is_cancellation for each in batch):
+                    raise
+                for each in batch:
+                    each.keep = 0
+                    each.skips_history = True
             expects_new = False
         if any(each.result for each in batch):
             tries = None
         failed = [each for each in batch if each.result is None]
         queue.extendleft(each for each in reversed(failed) if not each.is_contended)
         queue.extend(each for each in failed if each.is_contended)
-    return [each.result for each in pending if each.result]
 
 
 async def change_in_bulk(calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]) -> None:
-    """Like :func:`change_timers`, but send several batches concurrently, in no fixed order."""
-    runtime, expects_new = calls._transport._runtime, len(changes) > BULK_BATCH
+    """Like :func:`change_timers`, but send several batches concurrently, in no fixed order.
+
+    A UringError has the attribute ``unconfirmed``; see :func:`name_unconfirmed`.
+    """
+    runtime = calls._transport._runtime
+    expects_new = len(changes) > BULK_BATCH
+    unconfirmed = dict.fromkeys(each.name for each in changes)
     sending: deque[Task[list[Changed]]] = deque()
     try:
         for batch in batched(changes, BULK_BATCH):
             if len(sending) == BULK_WINDOW:
                 expects_new = not any(each.existed for each in await sending.popleft().join())
-            sending.append(runtime.start(change_timers(calls, keys, batch, expects_new)))
+            work = change_timers(calls, keys, batch, expects_new, unconfirmed.pop)
+            sending.append(runtime.start(work))
             await runtime.sleep(0)  # send this batch before preparing the next
         while sending:
             await sending.popleft().join()
+    except UringError as error:
+        name_unconfirmed(error, list(unconfirmed))
+        raise
     finally:
         for task in sending:
             task.cancel()
+
+
+def name_unconfirmed(error: UringError, names: list[str]) -> None:
+    """Tell the caller which timers to set again, since a finished timer would run a second time."""
+    error.unconfirmed = names
+    shown = ", ".join(repr(each)[:100] for each in names[:3]) + (", ..." if names[3:] else "")
+    error.args = (f"{error}; {len(names)} timers may not be set ({shown}); see error.unconfirmed",)
 
 
 @define(eq=False)
@@ -175,6 +212,7 @@ class _Pending:
     claim: Item | None = None
     history: Item | None = None
     keep: int = 0
+    skips_history: bool = False
     conflicts: int = 0
     result: Changed | None = None
     comparisons: list[dict[str, Any]] = field(factory=list)
@@ -230,10 +268,8 @@ class _Pending:
                 found.get(self.keys.timer + name),
                 found.get(self.keys.run + name),
             )
-            self.history, self.keep = (
-                found.get(self.keys.history + name),
-                keep_of(found.get(self.keys.options)),
-            )
+            self.history = found.get(self.keys.history + name)
+            self.keep = 0 if self.skips_history else keep_of(found.get(self.keys.options))
             self.conflicts += known != (self.timer, self.claim)
         if not all(holds(each, found.get(each["key"])) for each in self.change.conditions):
             old = Record.of(self.timer)

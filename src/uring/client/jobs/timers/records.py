@@ -9,7 +9,7 @@ from typing import Any, Final, Literal, TypeAlias, TypedDict
 from zoneinfo import ZoneInfo
 
 import msgspec
-from attrs import frozen
+from attrs import field, frozen
 
 from uring.client.argument_checks import check_seconds, encode_data
 from uring.client.errors import InvalidType, InvalidValue
@@ -57,6 +57,8 @@ class Timer:
     :ivar failed: Whether the timer has run out of retries.  A failed timer is kept until it is
         retried, set again or cancelled.
     :ivar traceback: The last part of the traceback for ``error``, or None.
+    :ivar snoozes: How often the job has snoozed the current run, or has met a rate limit.
+    :ivar next_attempt: When the current run's next attempt is due, or None if the timer has failed.
     """
 
     name: str
@@ -69,6 +71,8 @@ class Timer:
     attempts: int
     failed: bool
     traceback: str | None = None
+    snoozes: int = 0
+    next_attempt: datetime | None = field(default=None, eq=False)
 
 
 def as_timer(name: str, record: Record) -> Timer:
@@ -88,6 +92,8 @@ def as_timer(name: str, record: Record) -> Timer:
         record.past_attempts,
         record.failed,
         record.traceback,
+        record.snoozes,
+        None if record.failed else timetable.for_display(record.start),
     )
 
 

@@ -31,6 +31,7 @@ from uring.client.jobs.timers.changes import (
     TimerRetry,
     change_in_bulk,
     change_timers,
+    name_unconfirmed,
 )
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.records import (
@@ -43,6 +44,7 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.key_calls import KeyCalls
+from uring.errors import UringError
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
@@ -115,14 +117,19 @@ class Timers(Service):
         ``{"order/17": {"after": 60}}``.  ``replace`` applies to each timer that does not set it.
 
         All arguments are validated before anything is sent.  The timers are then stored in batches,
-        so some may already be set if UringError is raised.  It is safe to retry the call.
+        so some may already be set if UringError is raised.  Retry only the names in the error's
+        ``unconfirmed`` attribute, because the other timers may have run already.
         """
         changes = []
         for change in prepare_changes(job_time(self._runtime), timers, replace):
             changes.append(change)
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
-        await store_keep(self._context, self._keys, self._keep)
+        try:
+            await store_keep(self._context, self._keys, self._keep)
+        except UringError as error:
+            name_unconfirmed(error, [each.name for each in changes])
+            raise
         await change_in_bulk(self._context.calls, self._keys, changes)
 
     def check(self, name: str, **arguments: Any) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from msgspec.structs import replace
 
 from uring.client.context import process_name
-from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
+from uring.client.errors import InvalidValue
 from uring.client.jobs.claim import Claim, JobSession, Operations, Records
 from uring.client.jobs.error_text import describe_error
-from uring.client.jobs.execution import STUCK_MAX, Job, Progress, Result
+from uring.client.jobs.execution import STUCK_MAX, Job, Progress
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.log_filter import log_fields
+from uring.client.jobs.results import Result
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import Due, DueQueue
-from uring.client.jobs.timers.history import delete_expired, store_keep
+from uring.client.jobs.timers.history import HistoryCleaner, store_keep
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.errors import UringError
 from uring.recipes.due_times import is_known_zone
 from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
 from uring.recipes.timer_history import Event, add_event, keep_of
@@ -35,8 +35,6 @@ from uring.runtime.thread_pool import ReusedThreads
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-CLEAN_SECONDS = 1.0
-"""The minimum interval between history cleanups, so that expired entries are deleted in batches."""
 Transition: TypeAlias = Callable[[Record], Record | None]
 
 
@@ -66,12 +64,12 @@ class TimerWorker(JobSession):
         self._may_have_orphans = True
         self._keep: int | None = None
         """The milliseconds for which the history is kept; None until that is known."""
-        self._has_history = False
+        self._cleaner = HistoryCleaner(context, self, name)
 
     async def serve(self, keep: int | None) -> None:
         """Claim and run due timers until this worker is asked to stop."""
         workers = FollowedKeys(self._context, self._keys.worker)
-        tasks = self._queue.follow(), self._recover_orphans(), self._clean_history()
+        tasks = self._queue.follow(), self._recover_orphans(), self._cleaner.run()
         self.open(self._follow(workers), self._follow_options(keep), *tasks)
         try:
             await self._idle.until(
@@ -101,6 +99,7 @@ class TimerWorker(JobSession):
 
     def _on_keys(self, changed: Iterable[str]) -> None:
         self._may_have_orphans = True
+        self._cleaner.wake()
         self._on_registered()
 
     def _on_registered(self) -> None:
@@ -125,7 +124,7 @@ class TimerWorker(JobSession):
                 lambda: self._may_have_orphans and self.revision and self._keep is not None
             )
             self._may_have_orphans = False
-            if not await self._tried(self._look_for_orphans()):
+            if not await self.tried(self._look_for_orphans()):
                 self._may_have_orphans = True
 
     async def _look_for_orphans(self) -> None:
@@ -165,39 +164,14 @@ class TimerWorker(JobSession):
     # -- the history -----------------------------------------------------------------------------
 
     async def _follow_options(self, keep: int | None) -> None:
-        while not await self._tried(store_keep(self._context, self._keys, keep)):
+        while not await self.tried(store_keep(self._context, self._keys, keep)):
             pass
         async with FollowedKeys(self._context, self._keys.options) as changes:
             async for keys, _ in changes:
-                self._keep, self._has_history = keep_of(keys.get(self._keys.options)), bool(keys)
+                self._keep = keep_of(keys.get(self._keys.options))
+                self._cleaner.set_keep(self._keep)
                 self._changed.notify()
                 self._dispatch()
-
-    async def _clean_history(self) -> None:
-        """Only the first worker does this."""
-        while True:
-            await self._changed.until(
-                lambda: self._has_history and self.key == min(self.keys, default=None)
-            )
-            await self._tried(self._delete_expired(self._keep or 0))
-
-    async def _delete_expired(self, keep: int) -> None:
-        now = self.clock.now_ms()
-        oldest = await delete_expired(self.calls, self._keys, now - keep)
-        self._has_history = bool(self._keep or oldest is not None)
-        if (wait := ((now if oldest is None else oldest) + keep - now) / 1000) >= 0:
-            await self._changed.until(lambda: self._keep != keep, max(wait, CLEAN_SECONDS))
-
-    async def _tried(self, work: Awaitable[None]) -> bool:
-        """Return whether ``work`` has succeeded; pause after a transient error."""
-        try:
-            await work
-        except UringError as error:
-            if not is_transient(error):
-                raise
-            await self.runtime.sleep(RETRY_SECONDS)
-            return False
-        return True
 
     # -- waiting for a due time ------------------------------------------------------------------
 
@@ -230,6 +204,7 @@ class TimerWorker(JobSession):
             self._keep is None
             or busy >= self._concurrency
             or self._job.is_stopping
+            or self._job.stalls.is_paused
             or not self.registered_at
         ):
             return None
@@ -269,7 +244,8 @@ class TimerWorker(JobSession):
     # -- one attempt -----------------------------------------------------------------------------
 
     def _claim_of(self, name: str) -> Claim:
-        return Claim(self, name, self._keys.run + name, lambda: self._job.is_stopping)
+        key = self._keys.run + name
+        return Claim(self, name, key, lambda: self._job.is_stopping, self._keys.history_prefixes)
 
     async def _handle(self, due: Due, info: ClaimInfo, lease: HeldLease) -> None:
         claim, own, timer = (
@@ -344,12 +320,15 @@ class TimerWorker(JobSession):
 
         async def finish(result: Result | None) -> None:
             self._free(info)  # so that the next claim shares the transaction
-            if result is None:
-                await release(begun.interrupt().with_options_of, Result(0, INTERRUPTED), begun)
-                return
+            result = result or Result(0, INTERRUPTED)
             now = self.clock.now_ms()
+            retry_at = 0 if result.retry_in is None else now + result.retry_in
+            if result.is_interrupted:
+                await release(begun.interrupt(retry_at).with_options_of, result, begun)
+                return
             if result.is_snoozed:
-                await release(begun.snooze(now + (result.retry_in or 0)).with_options_of)
+                later = begun.postpone(retry_at) if result.is_blocked else begun.snooze(retry_at)
+                await release(later.with_options_of)
                 return
             ended = begun.end(now, result.error, result.retry_in, result.exits)
             ended = ended and replace(ended, traceback=result.traceback)
@@ -360,7 +339,7 @@ class TimerWorker(JobSession):
         run.timer, run.data, run._threads = due.name, data, self._threads.run
         if lease is not self.lease:
             run._lose("its lease expired or was revoked")
-        progress = Progress(begun.counted_attempts, begun.failures, begun.crashes)
+        progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
         await self._job.attempt(run, progress, mark, finish)
 
     def _record_keys(self, name: str) -> list[str]:
@@ -396,11 +375,12 @@ class TimerWorker(JobSession):
                 new = transition(old)
                 if result is not None and begun is None and new is not None:  # it has crashed
                     attempted, outcome = old.begin(info.started), result._replace(error=new.error)
-            elif old is not None and result is not None and result.error is not None:
+            elif old is not None and result is not None and _marks_successor(result):
                 new = replace(old, error=result.error, traceback=result.traceback)
             wanted = keys.release(name, old, new)
             if keep and outcome is not None and attempted is not None:
                 event = self._event(attempted, info, outcome)
+                self._cleaner.has_grown = True
                 wanted |= add_event(keys, name, records[keys.history + name], event, keep)
             return as_operations(wanted)
 
@@ -411,8 +391,14 @@ class TimerWorker(JobSession):
         outcome, now = outcome_of(result.error), self.clock.now_ms()
         duration = None if result.error in (INTERRUPTED, GIVEN_UP) else round(result.seconds * 1000)
         event = Event.about(begun, outcome, info.process, info.started, now)
+        event = replace(event, is_skipped=result.is_skipped)
         return replace(event, duration=duration, error=result.error, traceback=result.traceback)
 
     def _later(self) -> int:
         """Return the time at which a timer that cannot run is tried again."""
         return self.clock.now_ms() + round(LOOK_SECONDS * 1000)
+
+
+def _marks_successor(result: Result) -> bool:
+    """Return whether a timer that was set during the run gets the run's error."""
+    return result.error is not None and not result.is_interrupted

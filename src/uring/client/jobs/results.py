@@ -1,0 +1,73 @@
+"""The result of an attempt, and what the exceptions of a job mean for it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from uring.client.jobs.retry_options import GiveUp, Snooze
+from uring.client.rate_limits.rate_limit import RateLimited
+from uring.recipes.retry_and_crash_rules import outcome_of
+
+
+class Result(NamedTuple):
+    """The outcome of one call to a job, which either returned, raised or timed out."""
+
+    seconds: float
+    error: str | None
+    exits: bool = False
+    """Whether the process exits or is killed after this outcome.  That counts as a crash."""
+    retry_in: int | None = None
+    """The delay in milliseconds until the next attempt, or None if the job will not be retried."""
+    traceback: str | None = None
+    is_blocked: bool = False
+    """Whether the job could not be called, for example because its database is down."""
+    is_skipped: bool = False
+    """Whether the job had nothing to do, because its run was a duplicate or was cancelled."""
+
+    @property
+    def is_snoozed(self) -> bool:
+        """Whether the same attempt starts again later.  That includes a blocked one."""
+        return self.error is None and self.retry_in is not None
+
+    @property
+    def is_interrupted(self) -> bool:
+        return outcome_of(self.error) == "interrupted"
+
+
+class RolledBack(Snooze):
+    """The job's transaction was lost through no fault of the job, as in a deadlock.
+
+    The attempt counts as interrupted.  This is a Snooze, so that hooks do not report a failure.
+    """
+
+
+def postponement(error: BaseException | None) -> Snooze | RateLimited | None:
+    """Return the request to run the job later, or None if ``error`` has any other meaning.
+
+    If several subtasks of the job make such a request, the longest delay applies.
+    """
+    causes = list(_causes(error))
+    requests = [each for each in causes if isinstance(each, Snooze | RateLimited)]
+    if len(requests) < len(causes):
+        return None
+    return max(requests, key=_delay, default=None)
+
+
+def gives_up(error: BaseException | None) -> bool:
+    return any(isinstance(each, GiveUp) for each in _causes(error))
+
+
+def _delay(request: Snooze | RateLimited) -> float:
+    return request.seconds if isinstance(request, Snooze) else request.retry_after
+
+
+def _causes(error: BaseException | None) -> Iterator[BaseException]:
+    """Unwrap the errors of ``asyncio.TaskGroup`` and of Twisted's ``gatherResults``."""
+    if isinstance(error, BaseExceptionGroup):
+        for each in error.exceptions:
+            yield from _causes(each)
+    elif type(error).__name__ == "FirstError" and hasattr(error, "subFailure"):
+        yield from _causes(error.subFailure.value)  # type: ignore[union-attr]
+    elif error is not None:
+        yield error

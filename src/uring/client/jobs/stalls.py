@@ -1,0 +1,128 @@
+"""Notices and reports the runs of a job that neither finish nor fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from uring.client.jobs.run import RUN, Run
+from uring.client.problems import Problem
+from uring.runtime.base import Cancellable
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+FIRST_PAUSE_SECONDS = 0.25
+PAUSE_SECONDS_MAX = 5.0
+"""The exponential backoff of a worker whose job cannot be called."""
+SLOW_SECONDS = 10.0
+"""How long the preparation of an attempt may take before it is reported."""
+LINGER_SECONDS = 10.0
+"""How long a problem outlasts the expected next try, which another worker may have made."""
+RESTARTS_MAX = 5
+"""How often a run may start again from the top before it is reported."""
+LOGGED_SNOOZES = (100, 1000, 10_000, 100_000)
+
+
+class Stalls:
+    """``on_resume`` is called when the worker may start attempts again after a pause."""
+
+    def __init__(self, context: Context, title: str, on_resume: Callable[[], None]) -> None:
+        self._runtime = context.runtime
+        self._on_resume = on_resume
+        subject = f"the job of {title}"
+        # One stale connection in a pool is no problem.
+        self._blocked = _Lapsing(context, subject, grace=3 * FIRST_PAUSE_SECONDS)
+        self._looping = _Lapsing(context, subject)
+        self._pause: Cancellable | None = None
+        self._pause_seconds = 0.0
+        self._began: dict[Run, float] = {}
+        self._watchdog: Cancellable | None = None
+
+    @property
+    def is_paused(self) -> bool:
+        return self._pause is not None
+
+    def close(self) -> None:
+        self._blocked.resolve()
+        self._looping.resolve()
+        if self._pause is not None:
+            self._pause.cancel()
+            self._pause = None
+
+    # -- jobs that cannot be called --------------------------------------------------------------
+
+    def block(self, run: Run, reason: str) -> None:
+        """Pause the worker, because the next attempt would only meet the same fault."""
+        if not self._pause_seconds:
+            self._runtime.log.warn(
+                f"{RUN} is postponed: {{reason}}", reason=reason, **run._log_fields
+            )
+        if self._pause is None:
+            doubled = max(2 * self._pause_seconds, FIRST_PAUSE_SECONDS)
+            self._pause_seconds = min(doubled, PAUSE_SECONDS_MAX)
+            self._pause = self._runtime.call_later(self._pause_seconds, self._resume)
+        self._blocked.report(f"cannot be called: {reason}", self._pause_seconds)
+
+    def unblock(self) -> None:
+        self._pause_seconds = 0.0
+        self._blocked.resolve()
+
+    def _resume(self) -> None:
+        self._pause = None
+        self._on_resume()
+
+    def watch(self, run: Run) -> None:
+        """Report ``run`` if its preparation hangs, as on a connection that has gone silent."""
+        self._began[run] = self._runtime.seconds()
+        if self._watchdog is None:
+            self._watchdog = self._runtime.call_later(SLOW_SECONDS, self._check)
+
+    def unwatch(self, run: Run) -> None:
+        self._began.pop(run, None)
+        if self._watchdog is not None and not self._began:
+            self._watchdog.cancel()
+            self._watchdog = None
+
+    def _check(self) -> None:
+        now = self._runtime.seconds()
+        waits = [now - began for run, began in self._began.items() if run._is_preparing]
+        if (longest := max(waits, default=0.0)) > SLOW_SECONDS / 2:
+            text = f"cannot be called: it has been waiting for its database for {longest:.0f} s"
+            self._blocked.report(text, SLOW_SECONDS, is_certain=True)
+        self._watchdog = self._runtime.call_later(SLOW_SECONDS, self._check)
+
+    # -- jobs that keep starting again -----------------------------------------------------------
+
+    def note_snooze(self, run: Run, snoozes: int) -> None:
+        """A job may poll by snoozing, so this is worth a warning, but is no problem."""
+        if snoozes in LOGGED_SNOOZES:
+            self._runtime.log.warn(
+                f"{RUN} has been snoozed {{count}} times", count=snoozes, **run._log_fields
+            )
+
+    def note_restart(self, run: Run, restarts: int, seconds: float, reason: str) -> None:
+        """Report a run that keeps losing its work, and starts again after ``seconds``."""
+        if restarts >= RESTARTS_MAX:
+            self._looping.report(f"keeps starting again in {run.title}: {reason}", seconds)
+
+
+class _Lapsing:
+    """A problem that resolves itself unless it is reported again, since the run can move away."""
+
+    def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
+        self._runtime = context.runtime
+        self._problem = Problem(context, subject, grace)
+        self._timer: Cancellable | None = None
+
+    def report(self, text: str, next_try_in: float, is_certain: bool = False) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._runtime.call_later(next_try_in + LINGER_SECONDS, self.resolve)
+        self._problem.report(text, is_certain=is_certain)
+
+    def resolve(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+            self._problem.resolve()

@@ -1,0 +1,77 @@
+"""A history must not keep a full cluster full, and a worker says that it is stuck."""
+
+from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from uring.client.jobs.timers import history
+from uring.errors import DiskFull
+
+
+class FullClusterTests(TimersTestCase):
+    def setUp(self):
+        super().setUp()
+        self.timers = self.admin.client.timers("set", keep=3600)
+        self.engine = self.cluster.engine
+
+    def test_cancel_works_without_its_history_entry(self):
+        self.set("a", after=60)
+        self.engine.is_full = True
+        self.assertTrue(self.done(self.process().client.timers("set", keep=60).cancel("a")))
+        self.assertEqual(self.stored(), [KEYS.options])
+
+    def test_history_can_be_turned_off(self):
+        self.set("a", after=60)
+        self.done(self.timers.cancel("a"))
+        self.engine.is_full = True
+        self.done(history.delete_history(self.admin.client._context, KEYS))
+        self.assertEqual(self.stored(), [])
+
+    def test_finished_run_is_recorded_without_its_history_entry(self):
+        self.worker(seconds=2)
+        self.set("a", after=0)
+        self.set("b", after=1.5)
+        self.clock.run_for(1)
+        self.engine.is_full = True
+        self.clock.run_for(3)
+        self.assertEqual([each.name for each in self.done(self.timers.list())], ["b"])
+
+    def test_worker_reports_that_it_cannot_start_runs(self):
+        worker = self.worker()
+        self.set("a", after=2)
+        self.clock.run_for(1)
+        self.engine.is_full = True
+        late = self.worker()
+        self.clock.run_for(3)
+        self.assertIn("cannot start or record runs", worker.client.health().problems[0])
+        self.assertIn("cannot register", late.client.health().problems[0])
+        self.engine.is_full = False
+        self.clock.run_for(3)
+        self.assertEqual(len(self.starts), 1)
+        self.assertTrue(worker.client.health() and late.client.health())
+
+    def test_schedule_reports_that_it_cannot_start_runs(self):
+        worker = self.process()
+        worker.client.schedule("job", every=2).start(self.job(worker))
+        self.clock.run_for(1)
+        self.engine.is_full = True
+        self.clock.run_for(3)
+        self.assertIn("cannot start or record runs", worker.client.health().problems[0])
+
+    def test_oldest_histories_are_deleted_beyond_the_limit(self):
+        self.patch(history, "NAMES_MAX", 3)
+        self.worker()
+        self.done(self.timers.set_many({f"{it}": {"after": 1 + it} for it in range(8)}))
+        self.clock.run_for(2 * history.COUNT_SECONDS + 5)
+        self.assertEqual(self.keys(KEYS.history), [KEYS.history + name for name in "567"])
+        self.assertEqual(len(self.keys(KEYS.expiry)), 3)
+
+    def test_failed_set_many_names_the_timers_that_are_not_confirmed(self):
+        def fill_up():
+            self.engine.is_full = len(self.engine.state._keys) > 100
+            return False
+
+        self.admin.loses_answer = fill_up
+        wanted = {f"{number:03}": {"after": 60} for number in range(200)}
+        error = self.assertRaises(DiskFull, self.done, self.timers.set_many(wanted))
+        stored = [each.name for each in self.done(self.timers.list())]
+        self.assertTrue(stored)
+        self.assertEqual(stored + error.unconfirmed, list(wanted))
+        self.assertIn(f"{len(error.unconfirmed)} timers may not be set", str(error))

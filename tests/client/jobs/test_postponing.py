@@ -1,0 +1,167 @@
+"""Attempts that neither succeed nor fail: snoozed, blocked, rolled back and skipped ones."""
+
+from twisted.internet.defer import FirstError
+from twisted.logger import capturedLogs, formatEvent
+from twisted.python.failure import Failure
+
+from tests.client.jobs.test_timers import KEYS, TimersTestCase
+from uring.client import GiveUp, RateLimited, Snooze
+from uring.client.jobs import stalls
+from uring.client.jobs.backoff import check_backoff
+from uring.client.jobs.results import RolledBack
+
+
+class ScriptedTestCase(TimersTestCase):
+    """Runs the timer "a", whose job calls ``self.act``."""
+
+    def start(self, **options):
+        self.runs = []
+        self.running = self.process()
+
+        async def job(run):
+            self.runs.append((run.attempt, round(self.clock.seconds())))
+            await self.act(run)
+
+        self.serve(job, **options)
+
+    def serve(self, job, **options):
+        self.running.client.timers("set", ttl=2, keep=3600).start(job, **options)
+        self.set("a", after=1)
+
+    def outcomes(self):
+        return [each.outcome for each in self.done(self.timers.history("a"))][::-1]
+
+    def raise_in_turn(self, *errors):
+        waiting = list(errors)
+
+        async def act(run):
+            if waiting:
+                raise waiting.pop(0)
+
+        self.act = act
+
+    def problems(self):
+        return self.running.client.health().problems
+
+
+class TimerTests(ScriptedTestCase):
+    def test_longest_delay_of_a_task_group_applies(self):
+        inner = ExceptionGroup("", [Snooze(5), RateLimited("crm", 1)])
+        self.raise_in_turn(
+            ExceptionGroup("", [Snooze(2), inner]), FirstError(Failure(Snooze(3)), 0)
+        )
+        self.start()
+        self.clock.run_for(12)
+        self.assertEqual(self.runs, [(1, 1), (1, 6), (1, 9)])
+        self.assertEqual(self.outcomes(), ["succeeded"])
+
+    def test_error_beside_a_snooze_fails_the_attempt(self):
+        self.raise_in_turn(ExceptionGroup("", [Snooze(2), OSError()]))
+        self.start(retries=1)
+        self.clock.run_for(5)
+        self.flushLoggedErrors(ExceptionGroup)
+        self.assertEqual(self.outcomes(), ["failed", "succeeded"])
+
+    def test_give_up_in_a_task_group_prevents_retries(self):
+        self.raise_in_turn(ExceptionGroup("", [OSError(), GiveUp()]))
+        self.start(retries=3)
+        self.clock.run_for(5)
+        self.flushLoggedErrors(ExceptionGroup)
+        self.assertEqual(self.outcomes(), ["failed"])
+
+    def test_negative_snooze_runs_again_immediately(self):
+        self.raise_in_turn(Snooze(-0.01))
+        self.start()
+        self.clock.run_for(3)
+        self.assertEqual(self.runs, [(1, 1), (1, 1)])
+
+    def test_many_snoozes_are_logged(self):
+        self.raise_in_turn(*[Snooze(0.01)] * 100)
+        self.start()
+        with capturedLogs() as events:
+            self.clock.run_for(8)
+        self.assertEqual(sum("snoozed 100 times" in formatEvent(each) for each in events), 1)
+
+    def test_job_that_cannot_be_called_waits_and_is_reported(self):
+        async def act(run):
+            run._is_preparing = self.clock.seconds() < 30
+            if run._is_preparing:
+                raise OSError("connection refused")
+
+        self.act = act
+        self.start(max_attempts=1)
+        self.clock.run_for(20)
+        (problem,) = self.problems()
+        self.assertIn("cannot be called: OSError: connection refused", problem)
+        self.clock.run_for(17)
+        self.assertEqual({attempt for attempt, _ in self.runs}, {1})
+        self.assertLess(len(self.runs), 15)
+        self.assertEqual((self.outcomes(), self.problems()), (["succeeded"], []))
+
+    def test_time_limit_does_not_count_before_the_job_is_called(self):
+        async def act(run):
+            run._is_preparing = len(self.runs) == 1
+            await run._runtime.sleep(100 if run._is_preparing else 0)
+
+        self.act = act
+        self.start(time_limit=2)
+        self.clock.run_for(6)
+        self.assertEqual(self.outcomes(), ["succeeded"])
+
+    def test_preparation_that_hangs_is_reported(self):
+        async def act(run):
+            run._is_preparing = True
+            await run._runtime.sleep(15)
+
+        self.act = act
+        self.start()
+        self.clock.run_for(stalls.SLOW_SECONDS + 2)
+        self.assertIn("waiting for its database for 10 s", self.problems()[0])
+        self.clock.run_for(6)
+        self.assertEqual(self.problems(), [])
+
+    def test_rollbacks_use_up_no_attempts_and_are_reported(self):
+        self.raise_in_turn(*[RolledBack(2) for _ in range(7)])
+        self.start(max_attempts=1)
+        self.clock.run_for(14)
+        self.assertIn("keeps starting again", self.problems()[0])
+        self.clock.run_for(stalls.LINGER_SECONDS + 2)
+        self.assertEqual(self.outcomes(), ["interrupted"] * 7 + ["succeeded"])
+        self.assertEqual((self.runs[-1], self.problems()), ((8, 15), []))
+
+    def test_skipped_run_is_not_shown_as_succeeded(self):
+        async def act(run):
+            run._is_skipped = True
+
+        self.act = act
+        self.start()
+        self.clock.run_for(3)
+        self.assertEqual(self.outcomes(), ["skipped"])
+
+
+class ScheduleTests(TimerTests):
+    """The same for a schedule that runs once."""
+
+    def serve(self, job, **options):
+        schedule = self.running.client.schedule("a", cron="1 0 0 * * *", ttl=2, **options)
+        schedule.start(job)
+
+    def outcomes(self):
+        return [each.outcome for each in self.history("a")]
+
+
+class SnoozeCountTests(ScriptedTestCase):
+    def test_snoozed_timer_counts_its_snoozes_and_is_not_failed(self):
+        self.raise_in_turn(OSError(), Snooze(1), Snooze(60))
+        self.start(retries=1)
+        self.clock.run_for(6)
+        timer = self.done(self.timers.get("a"))
+        self.assertEqual((timer.snoozes, timer.attempts, timer.error), (2, 1, None))
+        self.assertEqual(self.keys(KEYS.failed), [])
+        self.assertEqual(self.done(self.timers.retry_failed()), 0)
+
+    def test_backoff_grows_from_zero(self):
+        backoff = check_backoff((0, 3600))
+        self.assertEqual([int(backoff(failures)) for failures in range(1, 5)], [0, 1, 2, 4])
+        self.assertGreater(backoff(20), 3000)
+        self.assertEqual(check_backoff((0, 0))(5), 0)
