@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring.client.asyncio
+from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
 
@@ -34,6 +35,20 @@ class AdvanceTests(SynchronousTestCase):
             self.node.advance(timedelta(hours=1))
             self.assertEqual(attempts, expected)
         self.assertEqual((trials.list(), self.client.lease_ttl(lease)), ([], 600))
+
+    def test_timers_of_another_cluster_keep_their_time(self):
+        ran = []
+        real = self.enterContext(Client(self.node.endpoint)).timers("trials")
+        real.set("customer", after=3600)
+        real.start(ran.append)
+        with fresh_node() as node, Client(f"etcd://{node.etcd}") as own:
+            own.timers("trials").set("test", after=3600)
+            own.timers("trials").start(ran.append)
+            node.advance(days=14)
+            due = real.set("later", after=0).due
+        wait_until(lambda: not real.get("later"))
+        self.assertLess(due, datetime.now(UTC) + timedelta(days=1))
+        self.assertEqual([each.timer for each in ran], ["test", "later"])
 
     def test_coroutine_awaits_jobs_in_its_own_loop_and_those_that_they_set(self):
         async def main():

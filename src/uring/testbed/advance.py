@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 from uring.client.context_managers import InLoop
 from uring.client.jobs import time_travel
-from uring.client.jobs.time_travel import Worker
+from uring.client.jobs.time_travel import TestNode, Worker
 from uring.client.key_calls import KeyCalls
 from uring.client.sync import Client
 from uring.runtime.base import monotonic
@@ -18,12 +18,14 @@ POLL_SECONDS = 0.005
 QUIET_ROUNDS = 2
 
 
-def advance(endpoint: str, seconds: float, timeout: float) -> None:
+def advance(node: TestNode, seconds: float, timeout: float) -> None:
     deadline = monotonic() + timeout
 
     def workers() -> dict[Worker, InLoop]:
         everyone = list(time_travel.workers.items())
-        return {it: loop for it, loop in everyone if it._uses(endpoint) and not it.is_stopping}
+        return {
+            it: loop for it, loop in everyone if node.serves(it._context) and not it.is_stopping
+        }
 
     def wait_for(is_done: Callable[[Worker, KeyCalls], Awaitable[bool]]) -> None:
         # A job can make another one due that was checked already, so one round is not enough.
@@ -36,10 +38,10 @@ def advance(endpoint: str, seconds: float, timeout: float) -> None:
             for pause in pauses or [time.sleep]:
                 pause(POLL_SECONDS if busy else 0)
 
-    with Client(endpoint) as client, ExitStack() as stack:
+    with Client(node.endpoint) as client, ExitStack() as stack:
         pauses = [stack.enter_context(each()) for each in time_travel.inline_workers]
         wait_for(lambda worker, calls: worker._is_stored(calls))
-        time_travel.offset += seconds
+        time_travel.offsets[node] = time_travel.offsets.get(node, 0) + seconds
         for worker, in_loop in workers().items():
             in_loop(worker._wake)
         wait_for(lambda worker, calls: worker._is_idle(calls))

@@ -68,12 +68,11 @@ def fresh_node() -> Iterator[UringNode]:
     _idle_hosts[:] = [each for each in _idle_hosts if each.is_usable]
     host = _idle_hosts.pop() if _idle_hosts else Host()
     endpoint, etcd = host.ask("create")
-    offset = time_travel.offset
     try:
         with redirected_to(endpoint):
             yield UringNode(endpoint, etcd, host)
     finally:
-        time_travel.offset = offset
+        time_travel.offsets.pop(time_travel.TestNode(endpoint, etcd), None)
         if host.is_usable:
             host.ask("remove")
             _idle_hosts.append(host)
@@ -96,6 +95,8 @@ class UringNode:
     def advance(self, delta: timedelta | float = 0, *, timeout: float = 30, **units: float) -> Any:
         """Advance the clock of this process's schedules and timers, and wait for due jobs to run.
 
+        Only clients that use this node are affected.
+
         Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
         ``advance(days=1)``.  In an asyncio test, await the result.  Raises TimeoutError if jobs are
         still due after ``timeout`` seconds.
@@ -109,7 +110,7 @@ class UringNode:
         return asyncio.to_thread(self._advance, seconds, timeout)  # the jobs need the loop
 
     def _advance(self, seconds: float, timeout: float) -> None:
-        advance(self.endpoint, seconds, timeout)
+        advance(time_travel.TestNode(self.endpoint, self.etcd), seconds, timeout)
 
     def take_away(self, lock_name: str) -> None:
         """Make the current holders of a lock, or the leader of an election, lose it.

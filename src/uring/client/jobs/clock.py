@@ -43,7 +43,7 @@ class JobClock:
         return is_wrong
 
     def now_ms(self) -> int:
-        now = job_time(self._runtime)  # first, in case the clock jumps during this call
+        now = job_time(self._context)  # first, in case the clock jumps during this call
         if self._origin is not None and self.is_wrong():
             now = self._origin + self._runtime.seconds()
         return int(now * 1000)

@@ -65,11 +65,6 @@ class Service:
     def _is_blocked(self) -> bool:
         return self._job is not None and self._job.stuck >= STUCK_MAX
 
-    def _uses(self, endpoint: str) -> bool:
-        """Return whether the client may be connected to the node with this address."""
-        given = self._context.configuration
-        return given.etcd is not None or endpoint in given.endpoints
-
     async def _is_stored(self, calls: KeyCalls) -> bool:
         """Return whether the cluster knows what is due from now on; see ``time_travel``."""
         return True

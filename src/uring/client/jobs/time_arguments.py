@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from functools import lru_cache
+from typing import TYPE_CHECKING
 from zoneinfo import ZoneInfo, available_timezones
 
 from uring.client.argument_checks import check_seconds, check_text
@@ -11,14 +12,16 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.cron_syntax import normalize, warn_of_pitfalls
 from uring.client.jobs.time_travel import job_time
 from uring.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
-from uring.runtime.base import Runtime
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
 
 EVERY_SECONDS_MIN, EVERY_SECONDS_MAX = 0.01, 366 * 24 * 3600
 
 
-def now_ms(runtime: Runtime) -> int:
+def now_ms(context: Context) -> int:
     """Return the job clock's current time, in milliseconds since the Unix epoch."""
-    return int(job_time(runtime) * 1000)
+    return int(job_time(context) * 1000)
 
 
 def check_time(name: str, time: datetime) -> int:

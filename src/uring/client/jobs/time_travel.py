@@ -1,23 +1,41 @@
-"""Lets a test move the clock of all schedules and timers in its process."""
+"""Lets a test move the clock of the schedules and timers that use the test's node."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 from uring.client.context_managers import InLoop
 from uring.client.key_calls import KeyCalls
-from uring.runtime.base import Runtime
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class TestNode(NamedTuple):
+    """The ``host:port`` of a test's node for uring's clients, and for etcd's."""
+
+    endpoint: str
+    etcd: str
+
+    def serves(self, context: Context) -> bool:
+        """Return whether a client uses this node.  Other clusters must keep their real time."""
+        given = context.configuration
+        own = self.endpoint if given.etcd is None else self.etcd
+        addresses = given.endpoints if given.etcd is None else re.split("[/@,?]", given.etcd)
+        return own in (each.replace("localhost:", "127.0.0.1:") for each in addresses)
 
 
 class Worker(Protocol):
+    _context: Context
+
     @property
     def _title(self) -> str: ...
     @property
     def is_stopping(self) -> bool: ...
-    def _uses(self, endpoint: str) -> bool: ...
     async def _is_stored(self, calls: KeyCalls) -> bool: ...
     async def _is_idle(self, calls: KeyCalls) -> bool: ...
     def _wake(self) -> None: ...
@@ -29,14 +47,14 @@ inline_workers: list[Callable[[], AbstractContextManager[Callable[[float], objec
 """Workers whose jobs run in the test's own thread, and only while the test advances the clock.
 Each entry is a factory for a context manager, which yields a function.  Calling that function runs
 one job, waiting up to the given number of seconds for a job to become due.
-
-Each entry returns a context manager that yields a function.  That function runs one job, or waits
-up to the given number of seconds for one.
 """
-offset = 0.0
-"""How many seconds a test has moved the job clock ahead of the wall clock."""
+offsets: dict[TestNode, float] = {}
+"""How many seconds tests have moved the job clock of each node's clients."""
 
 
-def job_time(runtime: Runtime) -> float:
+def job_time(context: Context) -> float:
     """Return the Unix time used to decide which jobs are due, including any test offset."""
-    return runtime.wall_time() + offset
+    now = context.runtime.wall_time()
+    if offsets:
+        now += sum(seconds for node, seconds in list(offsets.items()) if node.serves(context))
+    return now

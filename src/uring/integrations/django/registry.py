@@ -16,12 +16,14 @@ from django.utils.module_loading import import_string
 
 from uring.client.argument_checks import check_flag
 from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.results import RolledBack
 from uring.client.jobs.retry_options import GiveUp
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import read_setting
 from uring.integrations.django.conversions import aware_times_in_queries
 from uring.integrations.django.lazy_client import client
 from uring.integrations.sql.atomic_jobs import AtomicJob
+from uring.integrations.sql.preparation import begin_preparation, end_preparation
 
 if TYPE_CHECKING:
     from uring.client.sync import Run, Schedule, Timers
@@ -66,17 +68,20 @@ class Job:
             return self._call_once(run, is_local) if self.atomic else self.function(run)
 
     def _call_once(self, run: Run, is_local: bool) -> object:
+        begin_preparation(run)
         job = AtomicJob(DjangoBackend(self.using), DjangoConnection(self.using), run, is_local)
         is_committed = Event()
         try:
             return job.call_once(partial(self._call_in_transaction, run, is_committed))
         except Exception as error:
             if is_committed.is_set() and not is_local:  # a retry would call no hook again
-                raise GiveUp(f"an on_commit hook raised {describe_error(error)}") from error
+                cause = error.__cause__ if isinstance(error, RolledBack) else error
+                raise GiveUp(f"an on_commit hook raised {describe_error(cause)}") from cause
             raise
 
     def _call_in_transaction(self, run: Run, is_committed: Event) -> object:
         transaction.on_commit(is_committed.set, self.using, robust=True)
+        end_preparation(run)
         result = self.function(run)
         if transaction.get_rollback(self.using):
             raise TransactionManagementError(

@@ -7,18 +7,22 @@ the job's timer was cancelled or replaced.
 from __future__ import annotations
 
 import inspect
+import random
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any, Protocol
 
-from attrs import frozen
+from attrs import define, field
 
-from uring.client.jobs.retry_options import GiveUp
-from uring.integrations.sql.backend import Backend, Connection
+from uring.client.jobs.results import RolledBack
+from uring.client.jobs.retry_options import GiveUp, Snooze
+from uring.integrations.sql.backend import Backend, Connection, core_of
+from uring.integrations.sql.database_errors import is_conflict, is_outage
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Holder, confirm, require_held
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import has_table, timer_digest
+from uring.integrations.sql.preparation import mark_skipped
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 from uring.recipes.schedules.keys import STATE
@@ -26,6 +30,9 @@ from uring.recipes.timers import Keys
 
 ROW_SECONDS = 2.0
 """How often a job that is waiting for a row lock checks that it still holds its run."""
+RETRY_SECONDS = 0.05
+RETRY_SECONDS_MAX = 10.0
+"""The exponential backoff after a transaction was rolled back through no fault of the job."""
 
 
 class UnfinishedHooks(GiveUp):
@@ -36,10 +43,12 @@ class Run(Holder, Protocol):
     @property
     def id(self) -> str: ...
     @property
+    def attempt(self) -> int: ...
+    @property
     def timer(self) -> str | None: ...
 
 
-@frozen
+@define
 class AtomicJob:
     """One attempt of an atomic job.  ``is_local`` is True for a test run without a cluster."""
 
@@ -47,6 +56,7 @@ class AtomicJob:
     connection: Connection
     run: Run
     is_local: bool
+    _has_returned: bool = field(default=False, init=False)
 
     @property
     def _key(self) -> str:
@@ -66,7 +76,19 @@ class AtomicJob:
             self.backend.log.info("%s is skipped: it was cancelled or replaced", self.run.title)
             # Relay the change first, so that the run is not recorded as finished.
             Outbox(self.backend).after_commit([timer_digest(self.run.name, str(self.run.timer))])
+            mark_skipped(self.run)
             return None
+        except Exception as error:
+            if self.is_local or core_of(self.run)._is_preparing or not self._is_innocent(error):
+                raise
+            longest = min(RETRY_SECONDS * 2 ** min(self.run.attempt, 16), RETRY_SECONDS_MAX)
+            raise RolledBack(random.uniform(longest / 2, longest)) from error
+
+    def _is_innocent(self, error: Exception) -> bool:
+        """Return whether the job was called, but is not to blame for ``error``."""
+        if isinstance(error, GiveUp | Snooze):
+            return False
+        return is_conflict(error) or (self._has_returned and is_outage(error))
 
     def _call_once(self, job: Callable[[], object]) -> Any:
         backend, connection, run = self.backend, self.connection, self.run
@@ -75,17 +97,18 @@ class AtomicJob:
             require_held(run)
             with ExitStack() as block:
                 try:
-                    block.enter_context(atomic_with_row(backend, connection, ROW_SECONDS, record))
+                    with_row = atomic_with_row(backend, connection, ROW_SECONDS, record)
+                    transaction = block.enter_context(with_row)
                 except RowBusy:
                     backend.log.warning("%s is waiting for another transaction", run.title)
                     continue
                 except connection.IntegrityError as error:
                     self._skip(error)
                     return None
-                require_held(run)
                 with self._unless_superseded():
                     result = _call(job)
-                    self._record_hooks()
+                    self._has_returned = True
+                    self._record_hooks(transaction)
                 if not self.is_local:
                     confirm(backend, run)
                 return result
@@ -121,15 +144,20 @@ class AtomicJob:
                 "failed or was interrupted, and cannot be retried; see the log of that attempt"
             ) from None
         self.backend.log.warning("%s is skipped: its effect is already committed", self.run.title)
+        # Otherwise, an attempt has died after its commit, and this one records the success.
+        if self.run.attempt == 1:
+            mark_skipped(self.run)
 
-    def _record_hooks(self) -> None:
+    def _record_hooks(self, transaction: int | None) -> None:
         """Mark the row until the job's hooks have returned."""
-        mark = partial(self._fences.mark_run, self._key, self.run.id)
-        has_hooks = self.connection.has_required_hooks()
-        # Also without hooks: after an error in raw SQL, PostgreSQL's COMMIT silently rolls back.
-        if not mark(HOOKS if has_hooks else RUN):
+        fences = self._fences
+        run = self.run
+        # After an error in raw SQL, PostgreSQL's COMMIT would silently roll back.
+        if not fences.is_recorded(self._key, run.id, transaction):
             raise self.connection.TransactionError("the job has rolled back its own transaction")
-        if has_hooks:
+        if self.connection.has_required_hooks():
+            mark = partial(fences.mark_run, self._key, run.id, run.token)
+            mark(HOOKS)
             self.connection.on_commit(partial(mark, RUN))  # dropped if an earlier hook fails
 
 

@@ -9,7 +9,6 @@ delete rows, and to switch to a new cluster without resetting the table.
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Protocol
@@ -28,6 +27,7 @@ from uring.integrations.sql.backend import (
     sql_list,
     unquoted,
 )
+from uring.integrations.sql.database_errors import is_conflict
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 
 LOCK, RUN = "lock", "run"
@@ -41,6 +41,7 @@ DELETED_AT_ONCE = 100
 """Each insert also deletes up to this many old rows of its kind, so no cleanup job is needed."""
 CLEAN_UP_SECONDS = 0.05
 """How long cleanup waits for an old row that another transaction has locked."""
+_TRANSACTION = "txid_current()"
 _IS_RUN = "WHERE digest = :digest AND run = :run"
 
 
@@ -105,16 +106,30 @@ class Fences:
             update = "DO UPDATE SET token = excluded.token, used = excluded.used"
             self._insert(LOCK, lock.name, "", lock.token, f"ON CONFLICT (digest, run) {update}")
             confirm(self.backend, lock)
-            self._clean_up_later(f"'{LOCK}'")
+            self._clean_up_later(LOCK)
         require_held(lock)
 
-    def record_run(self, key: str, run_id: str, token: int) -> None:
+    def record_run(self, key: str, run_id: str, token: int) -> int | None:
         """Insert a row for the run, or raise IntegrityError if an earlier attempt has committed.
 
-        If another attempt's transaction is still open, this method waits for it to finish.
+        If another attempt's transaction is still open, this method waits for it to finish.  Returns
+        the ID of the transaction, if the database has such IDs.
         """
-        self._insert(RUN, key, run_id, token)
-        self._clean_up_later(f"'{RUN}', '{HOOKS}'")
+        ending = f"RETURNING {_TRANSACTION}" if self.connection.vendor == "postgresql" else ""
+        rows = self._insert(RUN, key, run_id, token, ending)
+        self._clean_up_later(RUN, HOOKS)
+        return int(rows[0][0]) if rows else None
+
+    def is_recorded(self, key: str, run_id: str, transaction: int | None) -> bool:
+        """Return whether the row that :meth:`record_run` has inserted still exists.
+
+        At the isolation level SERIALIZABLE, jobs that read the table would abort each other.
+        """
+        if transaction is not None:
+            [(current,)] = self.connection.execute(f"SELECT {_TRANSACTION}")
+            if current == transaction:
+                return True
+        return self.kind_of_run(key, run_id) is not None
 
     def kind_of_run(self, key: str, run_id: str) -> str | None:
         """Return the kind of the run's row (RUN or HOOKS), or None if the run has no row."""
@@ -122,13 +137,13 @@ class Fences:
         rows = self.connection.execute(select, digest=digest_of(f"{RUN} {key}"), run=run_id)
         return rows[0][0] if rows else None
 
-    def mark_run(self, key: str, run_id: str, kind: str) -> bool:
-        """Set the kind of the run's row, and return whether the row exists."""
-        update = f"UPDATE {self.connection.fence_table} SET kind = '{kind}' {_IS_RUN}"
-        return self.connection.update(update, digest=digest_of(f"{RUN} {key}"), run=run_id) > 0
+    def mark_run(self, key: str, run_id: str, token: int, kind: str) -> None:
+        """Set the kind of the run's row.  Unlike an UPDATE, an upsert does not count as a read."""
+        update = f"ON CONFLICT (digest, run) DO UPDATE SET kind = '{kind}'"
+        self._insert(RUN, key, run_id, token, update)
 
-    def _insert(self, kind: str, key: str, run_id: str, token: int, ending: str = "") -> None:
-        self.connection.execute(
+    def _insert(self, kind: str, key: str, run_id: str, token: int, ending: str) -> list[Any]:
+        return self.connection.execute(
             f'INSERT INTO {self.connection.fence_table} (kind, "key", digest, run, token, used) '
             f"VALUES (:kind, :key, :digest, :run, :token, {_day()}) {ending}",
             kind=kind,
@@ -138,12 +153,9 @@ class Fences:
             token=token,
         )
 
-    def _clean_up_later(self, kinds: str) -> None:
-        """Delete old rows after the commit, so the transaction locks no rows of other names."""
-        is_old = f"kind IN ({kinds}) AND used < {_day(self.backend.keep_days)}"
-        table = self.connection.fence_table
-        if self.connection.execute(f"SELECT 1 FROM {table} WHERE {is_old} LIMIT 1"):
-            self.connection.on_commit(partial(_clean_up, self.backend, table, is_old))
+    def _clean_up_later(self, *kinds: str) -> None:
+        """Delete old rows after the commit, so the transaction touches no rows of other names."""
+        self.connection.on_commit(partial(_clean_up, self.backend, kinds))
 
 
 def _day(days_ago: int = 0) -> str:
@@ -151,32 +163,51 @@ def _day(days_ago: int = 0) -> str:
     return f"'{datetime.now(UTC).date() - timedelta(days_ago)}'"
 
 
-def _clean_up(backend: Backend, table: str, is_old: str) -> None:
-    with suppress(RowBusy, UringError):  # the next new row tries again
-        with backend.connect() as connection:
-            found = connection.execute(
-                f'SELECT id, run, "key", EXISTS (SELECT 1 FROM {table} AS newer '
-                "WHERE newer.digest = aged.digest AND newer.id > aged.id) "
-                f"FROM {table} AS aged WHERE {is_old} LIMIT {DELETED_AT_ONCE}"
-            )
-        # The last run of a schedule or timer may have been interrupted, and wait for its retry.
-        needed = {
-            number
-            for number, run_id, key, has_newer in found
-            if run_id and not has_newer and backend.wait(look(backend, unquoted(key)))
-        }
-        changes = {
-            f"UPDATE {table} SET used = {_day()}": needed,
-            f"DELETE FROM {table}": {number for number, *_ in found} - needed,
-        }
+def _clean_up(backend: Backend, kinds: tuple[str, ...]) -> None:
+    try:
+        _delete_old_rows(backend, kinds)
+    except (RowBusy, UringError):
+        pass  # the next new row tries again
+    except Exception as error:
+        if not is_conflict(error):
+            raise
 
-        def change() -> None:
-            for statement, numbers in changes.items():
-                listed, parameters = sql_list("id", numbers)
-                connection.execute(f"{statement} WHERE {is_old} AND id IN {listed}", **parameters)
 
-        with (
-            backend.connect() as connection,
-            atomic_with_row(backend, connection, CLEAN_UP_SECONDS, change),
-        ):
-            pass
+def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
+    is_old = f"used < {_day(backend.keep_days)}"
+    with backend.connect() as connection:
+        table = connection.fence_table
+        # The order makes PostgreSQL use the index, even if its statistics promise many old rows.
+        oldest = (
+            f"SELECT * FROM (SELECT id, run, \"key\", digest FROM {table} WHERE kind = '{kind}' "
+            f"AND {is_old} ORDER BY used LIMIT {DELETED_AT_ONCE}) AS old_{kind}"
+            for kind in kinds
+        )
+        found = connection.execute(
+            f'SELECT id, run, "key", EXISTS (SELECT 1 FROM {table} AS newer '
+            "WHERE newer.digest = aged.digest AND newer.id > aged.id) "
+            f"FROM ({' UNION ALL '.join(oldest)}) AS aged LIMIT {DELETED_AT_ONCE}"
+        )
+    if not found:
+        return
+    # The last run of a schedule or timer may have been interrupted, and wait for its retry.
+    needed = {
+        number
+        for number, run_id, key, has_newer in found
+        if run_id and not has_newer and backend.wait(look(backend, unquoted(key)))
+    }
+    changes = {
+        f"UPDATE {table} SET used = {_day()}": needed,
+        f"DELETE FROM {table}": {number for number, *_ in found} - needed,
+    }
+
+    def change() -> None:
+        for statement, numbers in changes.items():
+            listed, parameters = sql_list("id", numbers)
+            connection.execute(f"{statement} WHERE {is_old} AND id IN {listed}", **parameters)
+
+    with (
+        backend.connect() as connection,
+        atomic_with_row(backend, connection, CLEAN_UP_SECONDS, change),
+    ):
+        pass

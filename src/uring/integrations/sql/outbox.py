@@ -160,4 +160,4 @@ class Outbox:
         return self.backend.wait(ask())
 
     def _now_ms(self) -> int:
-        return now_ms(self.backend.context.runtime)
+        return now_ms(self.backend.context)

@@ -21,6 +21,7 @@ from typing import Any, Protocol, TypeVar
 
 from attrs import evolve, frozen
 
+from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.changes import TimerChange, change_timers
 from uring.client.jobs.timers.history import store_keep
 from uring.client.key_calls import KeyCalls
@@ -117,7 +118,9 @@ class Relay:
                 evolve(change, conditions=[conditions[fence]], also=[put_op(fence, token)])
                 for fence, _, change in batch
             ]
-            results, applied = self.ask(partial(change_timers, keys=keys, changes=changes)), []
+            now = now_ms(self.table.backend.context)
+            results = self.ask(partial(change_timers, keys=keys, changes=changes, now=now))
+            applied = []
             for (fence, row, _), result in zip(batch, results, strict=True):
                 if result.is_applied:
                     applied.append(row)

@@ -18,18 +18,18 @@ from uring.integrations.sql.outbox_table import Row, timer_digest
 
 
 def rows_to_set(timers: Any, name: str, given: Mapping[str, Any]) -> list[Row]:
-    now = job_time(core_of(timers)._runtime)
+    now = job_time(core_of(timers)._context)
     return [_row(timers, prepare_change(now, name, given), now, given)]
 
 
 def rows_to_set_many(timers: Any, given: Mapping[str, Any], replace: bool) -> list[Row]:
-    now = job_time(core_of(timers)._runtime)
+    now = job_time(core_of(timers)._context)
     changes = prepare_changes(now, given, replace)
     return [_row(timers, change, now, given[change.name]) for change in changes]
 
 
 def rows_to_cancel(timers: Any, name: str) -> list[Row]:
-    now = job_time(core_of(timers)._runtime)
+    now = job_time(core_of(timers)._context)
     prepare_change(now, name, {"after": 0})
     return [_row(timers, TimerChange(name, None), now, {})]
 

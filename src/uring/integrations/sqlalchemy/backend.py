@@ -15,6 +15,7 @@ from sqlalchemy.util import await_only, greenlet_spawn
 
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
+from uring.integrations.sqlalchemy.scopes import FlaskApplication
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:
@@ -91,6 +92,9 @@ class SessionBackend(Backend):
     ) -> None:
         # A scoped_session would return the caller's own session.
         self._sessions = getattr(sessions, "session_factory", sessions)
+        self.given_sessions = sessions
+        self.flask = FlaskApplication()
+        self.flask.remember()
         self.context, self.schema = context, schema
         self._prefix, self._keep_days = prefix, keep_days
 
@@ -110,7 +114,7 @@ class SessionBackend(Backend):
 
     @contextmanager
     def connect(self) -> Iterator[Connection]:
-        with self.unwrap(self.new_session()) as session:
+        with self.flask.context(), self.unwrap(self.new_session()) as session:
             yield SessionConnection(session, self.schema)
             session.commit()
 
@@ -119,6 +123,7 @@ class SessionBackend(Backend):
 
         Raises TypeError if ``session`` is the wrong kind of object.
         """
+        self.flask.remember()
         found = session() if hasattr(session, "registry") else session
         if not isinstance(found, Session):
             raise TypeError(

@@ -25,8 +25,10 @@ from uring.integrations.sql.job_options import (
     dotted_path,
 )
 from uring.integrations.sql.outbox_table import timer_digest
+from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
+from uring.integrations.sqlalchemy.scopes import as_scoped_session
 
 F = TypeVar("F", bound=Callable[..., Any])
 STORED: Any = object()
@@ -111,20 +113,23 @@ class Jobs:
 
     def _call(self, job: Job, run: Any, is_local: bool = False) -> Any:
         backend = self.core.backend
-        given = backend.new_session()
-
-        def call() -> object:
-            event.listen(session, "before_commit", _refuse_commit)
-            try:
-                result = backend.finish_job(job.function(run, given))
-            finally:
-                event.remove(session, "before_commit", _refuse_commit)
-            session.flush()
-            return result
-
-        with backend.unwrap(given) as session:
+        begin_preparation(run)
+        with backend.flask.context(), backend.unwrap(given := backend.new_session()) as session:
             connection = SessionConnection(session, backend.schema, is_of_job=True)
+            call = partial(self._call_in_session, job, run, given, session)
             return AtomicJob(backend, connection, run, is_local).call_once(call)
+
+    def _call_in_session(self, job: Job, run: Any, given: Any, session: Session) -> object:
+        backend = self.core.backend
+        event.listen(session, "before_commit", _refuse_commit)
+        try:
+            with as_scoped_session(backend.given_sessions, given, session):
+                end_preparation(run)
+                result = backend.finish_job(job.function(run, given))
+        finally:
+            event.remove(session, "before_commit", _refuse_commit)
+        session.flush()
+        return result
 
 
 def _refuse_commit(session: Session) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.integrations.sql.backend import core_of
+from uring.integrations.sql.database_errors import is_outage
 from uring.integrations.sqlalchemy.jobs import Jobs
 from uring.runtime.base import Condition
 
@@ -26,14 +27,22 @@ class Worker:
             raise RuntimeError("the worker of this database is already running")
         self._is_running = True
         try:
-            # Each run would fail without the tables, and this worker would take them from others.
-            self._jobs.core.check_tables()
+            self._check_tables()
             for job in self._jobs.declared.values():
                 self._services.append(core_of(self._jobs.start(job)))
             self._backend.wait(self._outbox.start_relay())
         except BaseException:
             self.finish()
             raise
+
+    def _check_tables(self) -> None:
+        """Report a missing migration now, but outlast a database that is still starting."""
+        try:
+            self._jobs.core.check_tables()
+        except Exception as error:
+            if not is_outage(error):
+                raise
+            self._backend.log.warning("the worker starts without its database: %s", error)
 
     def stop(self) -> None:
         self._runtime.threadsafe()(self._stop)

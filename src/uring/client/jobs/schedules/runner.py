@@ -61,7 +61,7 @@ class Runner:
         self.name, self._timetable, self._missed, self._job = name, timetable, missed, job
         self._context, self._runtime = context, context.runtime
         self._crashes_key = CRASHES + name
-        self._offer = Offer(digest(repr(timetable)), now_ms(self._runtime))
+        self._offer = Offer(digest(repr(timetable)), now_ms(self._context))
         self._order: Order | None = None
         self._is_awake = False
         self._changed = Condition(self._runtime)

@@ -56,7 +56,7 @@ class Schedule(Service):
         self.name = check_name(name)
         self._timetable: Timetable | None = None
         if cron is not None or every is not None:
-            self._timetable = make_timetable(cron, every, zone, now_ms(self._runtime))
+            self._timetable = make_timetable(cron, every, zone, now_ms(self._context))
         if missed not in get_args(Missed):
             raise InvalidValue(f'missed must be "all", "last" or "none", not {missed!r}')
         self._missed, self._ttl, self._options = missed, check_ttl(ttl), options
@@ -91,7 +91,7 @@ class Schedule(Service):
         The arguments become the run's attributes, and ``due`` defaults to now.  The run's
         ``is_held`` is always True.
         """
-        time = now_ms(self._runtime) if due is None else check_time("due", due)
+        time = now_ms(self._context) if due is None else check_time("due", due)
         due = (self._timetable or Timetable(None, None, "UTC")).as_datetime(time)
         name, token = self.name, check_number("token", token, 1)
         run = Run(self._context, None, RUN + name, name, run_id(name, time), due, 1, token)
@@ -121,7 +121,7 @@ class Schedule(Service):
     async def _is_idle(self, calls: KeyCalls) -> bool:
         reads = [get_op(prefix + self.name) for prefix in (STATE, CRASHES, RUN)]
         stored, noted, claim = (await calls.txn(then=reads, repeatable=True)).results
-        state, now = State.of(stored), now_ms(self._runtime)
+        state, now = State.of(stored), now_ms(self._context)
         if state is None:
             return False
         if claim is not None:
@@ -154,7 +154,7 @@ class Schedule(Service):
 
         Raises NotFound if the schedule does not exist.
         """
-        now = now_ms(self._runtime)
+        now = now_ms(self._context)
         await self._steer(partial(control.resume, self._context.calls, self.name, now))
 
     async def trigger(self) -> None:
@@ -162,7 +162,7 @@ class Schedule(Service):
 
         Raises NotFound if the schedule does not exist.
         """
-        now = now_ms(self._runtime)
+        now = now_ms(self._context)
         await self._steer(partial(control.trigger, self._context.calls, self.name, now))
 
     async def remove(self) -> None:

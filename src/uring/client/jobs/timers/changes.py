@@ -14,7 +14,6 @@ from uring.batching import batched
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
-from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
@@ -122,6 +121,7 @@ async def change_timers(
     calls: KeyCalls,
     keys: Keys,
     changes: Sequence[TimerChange],
+    now: int,
     expects_new: bool = False,
     on_done: Callable[[str], object] = lambda name: None,
 ) -> list[Changed]:
@@ -134,7 +134,6 @@ async def change_timers(
     If ``expects_new`` is True, the first attempt does not read back the timers that already exist.
     That makes the request a third smaller.  ``on_done`` gets each name whose result is known.
     """
-    now = now_ms(calls._transport._runtime)
     pending = [_Pending(keys, each, now) for each in changes]
     try:
         await _apply(calls, deque(pending), expects_new)
@@ -168,7 +167,9 @@ async def _apply(calls: KeyCalls, queue: deque[_Pending], expects_new: bool) -> 
         queue.extend(each for each in failed if each.is_contended)
 
 
-async def change_in_bulk(calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]) -> None:
+async def change_in_bulk(
+    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange], now: int
+) -> None:
     """Like :func:`change_timers`, but send several batches concurrently, in no fixed order.
 
     A UringError has the attribute ``unconfirmed``; see :func:`name_unconfirmed`.
@@ -181,7 +182,7 @@ async def change_in_bulk(calls: KeyCalls, keys: Keys, changes: Sequence[TimerCha
         for batch in batched(changes, BULK_BATCH):
             if len(sending) == BULK_WINDOW:
                 expects_new = not any(each.existed for each in await sending.popleft().join())
-            work = change_timers(calls, keys, batch, expects_new, unconfirmed.pop)
+            work = change_timers(calls, keys, batch, now, expects_new, unconfirmed.pop)
             sending.append(runtime.start(work))
             await runtime.sleep(0)  # send this batch before preparing the next
         while sending:

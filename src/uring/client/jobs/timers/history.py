@@ -73,7 +73,7 @@ def _as_past_run(event: Event) -> PastRun:
 async def delete_history(context: Context, keys: Keys) -> None:
     """Turn the history off, and delete it.  In a full cluster, no worker may be able to start."""
     await store_keep(context, keys, 0)
-    now = now_ms(context.runtime)
+    now = now_ms(context)
     oldest: int | None = now
     while oldest is not None and oldest <= now:
         oldest = await delete_oldest(context.calls, keys, now + 1)

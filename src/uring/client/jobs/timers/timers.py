@@ -104,7 +104,7 @@ class Timers(Service):
             a timer that is waiting, also for a retry, is returned unchanged, but one that is
             running or has failed for good is replaced.  A run then always starts after this call.
         """
-        record = make_record(job_time(self._runtime), after, at, cron, every, zone, missed, data)
+        record = make_record(job_time(self._context), after, at, cron, every, zone, missed, data)
         change = TimerChange(_check_name(name), record, check_replace(replace))
         return as_timer(name, (await self._change(change)).stored or record)
 
@@ -121,7 +121,7 @@ class Timers(Service):
         ``unconfirmed`` attribute, because the other timers may have run already.
         """
         changes = []
-        for change in prepare_changes(job_time(self._runtime), timers, replace):
+        for change in prepare_changes(job_time(self._context), timers, replace):
             changes.append(change)
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
@@ -130,14 +130,14 @@ class Timers(Service):
         except UringError as error:
             name_unconfirmed(error, [each.name for each in changes])
             raise
-        await change_in_bulk(self._context.calls, self._keys, changes)
+        await change_in_bulk(self._context.calls, self._keys, changes, now_ms(self._context))
 
     def check(self, name: str, **arguments: Any) -> None:
         """Raise ValueError or TypeError if :meth:`set` would reject these arguments.
 
         This method sends no request.
         """
-        prepare_change(job_time(self._runtime), name, arguments)
+        prepare_change(job_time(self._context), name, arguments)
 
     async def cancel(self, name: str) -> bool:
         """Delete the timer ``name``, and return whether it existed.
@@ -166,7 +166,7 @@ class Timers(Service):
                 return count
 
     async def _retry(self, names: Sequence[str]) -> int:
-        retries = [TimerRetry(name, None, now=now_ms(self._runtime)) for name in names]
+        retries = [TimerRetry(name, None, now=now_ms(self._context)) for name in names]
         done = await self._apply(retries)
         return sum(each.stored != each.before for each in done)
 
@@ -175,7 +175,7 @@ class Timers(Service):
 
     async def _apply(self, changes: Sequence[TimerChange]) -> Sequence[Changed]:
         await store_keep(self._context, self._keys, self._keep)
-        return await change_timers(self._context.calls, self._keys, changes)
+        return await change_timers(self._context.calls, self._keys, changes, now_ms(self._context))
 
     async def history(self, name: str) -> list[PastRun]:
         """Return the timer's recent attempts and cancellations as :class:`PastRun` objects.
@@ -183,7 +183,7 @@ class Timers(Service):
         The newest entry comes first.  The list is empty unless history has been enabled with the
         ``keep`` argument of ``client.timers()``.
         """
-        now = now_ms(self._runtime)
+        now = now_ms(self._context)
         return await read_history(self._context.calls, self._keys, _check_name(name), now)
 
     async def get(self, name: str) -> Timer | None:
@@ -271,7 +271,7 @@ class Timers(Service):
         attributes of the same name.  ``due`` defaults to now.  The run's ``is_held`` is always
         True.
         """
-        now, after = job_time(self._runtime), 0 if due is None else None
+        now, after = job_time(self._context), 0 if due is None else None
         record = make_record(now, after, due, None, None, "UTC", "last", data)
         timer, key = as_timer(_check_name(name), record), self._keys.run + name
         token = check_number("token", token, 1)
@@ -311,7 +311,7 @@ class Timers(Service):
     async def _is_idle(self, calls: KeyCalls) -> bool:
         index = await calls.page(self._keys.due, None, 1)
         running = await calls.page(self._keys.run, None, 1, index.revision)
-        later = self._keys.due_before(now_ms(self._runtime) + 1)
+        later = self._keys.due_before(now_ms(self._context) + 1)
         return not running.items and all(each.key > later for each in index.items)
 
     def _wake(self) -> None:

@@ -17,6 +17,7 @@ from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence
 from uring.integrations.django.outbox import start_relay
 from uring.integrations.django.registry import add_job_hooks, jobs
+from uring.integrations.sql.database_errors import is_outage
 
 INTERRUPTED = 130
 """The conventional exit code for a process stopped by Ctrl-C."""
@@ -53,12 +54,15 @@ class Command(BaseCommand):
             raise SystemExit(INTERRUPTED) from None
 
     def _check_tables(self) -> None:
-        """Each run would fail without the table, and this worker would take them from others."""
+        """Report a missing migration now, but outlast a database that is still starting."""
         for using in sorted({job.using for job in jobs if job.atomic}):
             try:
                 tables = connections[using].introspection.table_names()
             except OperationalError as error:
-                raise CommandError(f"cannot use the database {using!r}: {error}") from None
+                if not is_outage(error):
+                    raise CommandError(f"cannot use the database {using!r}: {error}") from None
+                self.stderr.write(f"The worker starts without the database {using!r}: {error}")
+                continue
             finally:
                 connections[using].close()
             if Fence._meta.db_table not in tables:
