@@ -116,6 +116,11 @@ def _borrowed(using: str) -> Iterator[None]:
             connection.close()
 
 
+def outbox_databases(using: str | None) -> list[str]:
+    """Return the databases whose outbox can have changes of a set with this ``using``."""
+    return [each for each in _databases() if using in (None, each)]
+
+
 def _databases() -> list[str]:
     """Return the databases that have an outbox after ``migrate``."""
     try:

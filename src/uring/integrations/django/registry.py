@@ -58,6 +58,10 @@ class Job:
         """Start claiming this job's runs in this process, and pass each run to ``call``."""
         raise NotImplementedError
 
+    def work(self, run: Run) -> Any:
+        """Execute a run that ``manage.py uring_worker`` has claimed."""
+        return self.call(run)
+
     def call(self, run: Run, is_local: bool = False) -> Any:
         """Call the job's function with ``run``, and return its result.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from attrs import frozen
 from django.conf import settings
@@ -16,7 +16,8 @@ from uring.client.jobs.timers.records import TimerArguments
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.lazy_client import client
-from uring.integrations.django.outbox import change_timers
+from uring.integrations.django.outbox import change_timers, outbox_databases
+from uring.integrations.django.pending_cancellations import skip_if_superseded
 from uring.integrations.django.registry import Job, jobs
 from uring.integrations.sql.job_options import HandlerOptions, check_handler_options
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
@@ -190,6 +191,12 @@ class Handler(Job):
         super().check()
         self.timer_set._timers.check("name", after=0)
         check_handler_options(self.options)
+
+    def work(self, run: Run) -> Any:
+        # An atomic job checks its own database in its transaction.
+        own = self.using if self.atomic else None
+        databases = [each for each in outbox_databases(self.timer_set.using) if each != own]
+        return None if skip_if_superseded(run, databases) else self.call(run)
 
     def start(self, call: Callable[[Run], JobResult]) -> Timers:
         started = self.timer_set._timers

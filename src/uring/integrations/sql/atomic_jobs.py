@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from attrs import define, field
 
@@ -19,7 +19,7 @@ from uring.client.jobs.results import RolledBack
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.integrations.sql.backend import Backend, Connection, core_of
 from uring.integrations.sql.database_errors import is_conflict, is_outage
-from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Holder, confirm, require_held
+from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, confirm, require_held
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import has_table, timer_digest
 from uring.integrations.sql.preparation import mark_skipped
@@ -37,15 +37,6 @@ RETRY_SECONDS_MAX = 10.0
 
 class UnfinishedHooks(GiveUp):
     """An earlier attempt committed, but one of its ``on_commit`` hooks did not complete."""
-
-
-class Run(Holder, Protocol):
-    @property
-    def id(self) -> str: ...
-    @property
-    def attempt(self) -> int: ...
-    @property
-    def timer(self) -> str | None: ...
 
 
 @define
@@ -73,10 +64,7 @@ class AtomicJob:
         try:
             return self._call_once(job)
         except Superseded:
-            self.backend.log.info("%s is skipped: it was cancelled or replaced", self.run.title)
-            # Relay the change first, so that the run is not recorded as finished.
-            Outbox(self.backend).after_commit([timer_digest(self.run.name, str(self.run.timer))])
-            mark_skipped(self.run)
+            skip_superseded(self.backend, self.run)
             return None
         except Exception as error:
             if self.is_local or core_of(self.run)._is_preparing or not self._is_innocent(error):
@@ -120,7 +108,7 @@ class AtomicJob:
             yield
             return
         timer = RunningTimer(self.backend, connection, timer_digest(run.name, run.timer))
-        timer.check_before_job(run, run.id, self._key)
+        timer.check_before_job(run)
         previous = running_timer.set(timer)
         try:
             yield
@@ -159,6 +147,13 @@ class AtomicJob:
             mark = partial(fences.mark_run, self._key, run.id, run.token)
             mark(HOOKS)
             self.connection.on_commit(partial(mark, RUN))  # dropped if an earlier hook fails
+
+
+def skip_superseded(backend: Backend, run: Run) -> None:
+    backend.log.info("%s is skipped: it was cancelled or replaced", run.title)
+    mark_skipped(run)
+    # Relay the change first, so that the run is not recorded as finished.
+    Outbox(backend).after_commit([timer_digest(run.name, str(run.timer))])
 
 
 def _call(job: Callable[[], object]) -> object:

@@ -60,6 +60,15 @@ class Holder(Protocol):
     def wait_lost(self, timeout: float, /) -> Any: ...
 
 
+class Run(Holder, Protocol):
+    @property
+    def id(self) -> str: ...
+    @property
+    def attempt(self) -> int: ...
+    @property
+    def timer(self) -> str | None: ...
+
+
 def require_held(holder: Holder) -> None:
     """Raise LockLost if ``holder`` is no longer held.  This check sends no request."""
     if not holder.is_held:

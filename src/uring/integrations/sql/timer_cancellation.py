@@ -1,21 +1,42 @@
-"""Detects that a timer was cancelled or replaced while its job was running in a transaction."""
+"""Detects that a timer was cancelled or replaced after its run was claimed."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextvars import ContextVar
 from functools import partial
 
 from attrs import define, field
 
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.fence_table import Holder, look, while_held
+from uring.integrations.sql.fence_table import Run, look, while_held
 from uring.integrations.sql.outbox_table import Row, read_rows
-from uring.recipes.timers import Record
+from uring.recipes.timers import Keys, Record
 
 
 class Superseded(Exception):
     """The job's timer was cancelled or replaced, so the job's transaction must be rolled back."""
+
+
+def current_record(backend: Backend, run: Run, rows: Iterable[Row | None]) -> Record:
+    """Return the run's timer, or raise Superseded if it was cancelled or replaced.
+
+    This is common after an outage, when a worker claims a timer just before its cancellation is
+    relayed.  ``rows`` are the timer's rows in the outboxes.  They must be read before the cluster,
+    so that a change moving from one to the other is not missed.
+    """
+    key = Keys(run.name).timer + str(run.timer)
+    record = Record.of(while_held(backend, run, partial(look, backend, key)))
+    if record is None or not run.id.startswith(f"{record.id}-"):
+        raise Superseded
+    if any(_overwrites(row, record) for row in rows):
+        raise Superseded
+    return record
+
+
+def _overwrites(row: Row | None, record: Record) -> bool:
+    change = None if row is None else row.as_change()
+    return change is not None and change.overwrites(record)
 
 
 @define(eq=False)
@@ -27,20 +48,8 @@ class RunningTimer:
     _own_changes: set[str] = field(factory=set, init=False)
     _is_superseded: bool = field(default=False, init=False)
 
-    def check_before_job(self, run: Holder, run_id: str, key: str) -> None:
-        """Raise Superseded if the timer was cancelled or replaced before the job started.
-
-        This is common after an outage, when a worker claims a timer just before its cancellation is
-        relayed.  The outbox is read before the cluster, so that a change moving from one to the
-        other is not missed.
-        """
-        row = self._row()
-        record = Record.of(while_held(self._backend, run, partial(look, self._backend, key)))
-        if record is None or not run_id.startswith(f"{record.id}-"):
-            raise Superseded
-        self._record = record
-        if self._supersedes(row):
-            raise Superseded
+    def check_before_job(self, run: Run) -> None:
+        self._record = current_record(self._backend, run, [self._row()])
 
     def before_own_changes(self, rows: Collection[Row]) -> None:
         """Record the job's changes to its own timer, so that they do not raise Superseded."""
@@ -57,10 +66,8 @@ class RunningTimer:
         return next(iter(read_rows(self._connection, self._backend.prefix, [self.digest])), None)
 
     def _supersedes(self, row: Row | None) -> bool:
-        if row is None or row.change_id in self._own_changes:
-            return False
-        change = row.as_change()
-        return change is not None and change.overwrites(self._record)
+        is_own = row is not None and row.change_id in self._own_changes
+        return not is_own and _overwrites(row, self._record)
 
 
 running_timer: ContextVar[RunningTimer | None] = ContextVar("running_timer", default=None)

@@ -90,7 +90,7 @@ class Command(BaseCommand):
         # The first job may be running before run_schedules() handles the signal.
         with context.runtime.stopped_by_sigterm(stop):
             for job in jobs:
-                started.append(job.start(job.call))
+                started.append(job.start(job.work))
                 if verbosity:
                     self.stdout.write(f"Running {job.title}")
             self.stdout.flush()
