@@ -82,6 +82,16 @@ class TimerTests(ScriptedTestCase):
             self.clock.run_for(8)
         self.assertEqual(sum("snoozed 100 times" in formatEvent(each) for each in events), 1)
 
+    def test_job_that_starves_itself_under_a_rate_limit_is_reported(self):
+        async def act(run):
+            for _ in range(2):
+                await self.running.client.rate_limit("crm", rate=1).acquire(wait=0)
+
+        self.act = act
+        self.start()
+        self.clock.run_for(15)
+        self.assertIn("several calls under the rate limit 'crm'", self.problems()[0])
+
     def test_job_that_cannot_be_called_waits_and_is_reported(self):
         async def act(run):
             run._is_preparing = self.clock.seconds() < 30

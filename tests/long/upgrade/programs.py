@@ -9,7 +9,7 @@ from pathlib import Path
 
 from contrib import ROOT, Cluster, UringServer
 
-RELEASES = {"7958a1a": 1, "e46cad5": 3, "ad95e4d0": 4, "79edd2db": 4, "d5c3699d": 4}
+RELEASES = {"7958a1a": 1, "e46cad5": 3, "ad95e4d0": 4, "79edd2db": 4, "d5c3699d": 4, "436262e6": 4}
 """The commit of each release that can be upgraded node by node, and its cluster version."""
 TIMERS_VERSION = 4
 """Releases with this cluster version or a later one have timers."""

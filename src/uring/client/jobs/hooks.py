@@ -12,6 +12,7 @@ from typing import Any, TypeAlias
 
 from uring.client.jobs.log_filter import current_job
 from uring.client.jobs.run import RUN, Run
+from uring.client.rate_limits.rate_limit import granted_limits
 
 OnError: TypeAlias = Callable[[Run, BaseException], None]
 """Gets the job's exception before the hooks do."""
@@ -22,6 +23,7 @@ def call_blocking(
 ) -> None:
     """Call a blocking job inside the hooks.  ``presented`` is the blocking wrapper for ``run``."""
     token = current_job.set((run.name, run.timer, run.id, run.attempt))
+    grants = granted_limits.set(run._granted_limits)
     try:
         if not run._context.job_hooks:
             _check_result(function, function(presented))
@@ -34,15 +36,16 @@ def call_blocking(
                 _check_result(function, function(presented))
     finally:
         current_job.reset(token)
+        granted_limits.reset(grants)
 
 
 async def call_async(function: Callable[[Run], Any], run: Run, on_error: OnError) -> None:
     """Await a job inside the hooks.
 
-    Run this in its own task, because it sets the ``current_job`` context variable and never resets
-    it.
+    Run this in its own task, because it sets context variables and never resets them.
     """
     current_job.set((run.name, run.timer, run.id, run.attempt))
+    granted_limits.set(run._granted_limits)
     if not run._context.job_hooks:
         await _await_job(function, run)
         return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from contextlib import suppress
+from contextvars import ContextVar
 from datetime import timedelta
 from typing import TYPE_CHECKING
 
@@ -24,6 +25,9 @@ from uring.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, Call, State
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+granted_limits: ContextVar[set[str]] = ContextVar("uring_granted_limits")
+"""In a job, the names of the limits that have granted a call to the current attempt."""
 
 
 class RateLimit:
@@ -64,7 +68,9 @@ class RateLimit:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
         wait = check_timeout("wait", wait.total_seconds() if isinstance(wait, timedelta) else wait)
         call = Call(cost, self._burst, self._interval)
+        granted = granted_limits.get(set())  # now, while a blocking call is in the job's thread
         await Queue.of(self._context, self.name).acquire(call, math.inf if wait is None else wait)
+        granted.add(self.name)
 
     async def pause(self, seconds: float | timedelta) -> None:
         """Make :meth:`acquire` wait in all processes for the next ``seconds``.
