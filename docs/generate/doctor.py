@@ -1,7 +1,7 @@
 """The findings of ``uring doctor``: what each one means, and its remedy."""
 
 from docs.generate.markdown import require_described, size, table
-from uring.client.partitions.work_restarts import FAILURES_REPORTED
+from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.diagnosis import disks
 from uring.diagnosis.diagnose import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
@@ -149,6 +149,10 @@ _FINDINGS = {
     Kind.FAILED_RUN: (
         "A schedule's or timer's last run failed.",
         "Fix the cause, then rerun the job with `uring schedules run` or `uring timers retry`.",
+    ),
+    Kind.FAILING_ITEMS: (
+        "The work on some items has raised, returned or refused to stop.",
+        "`uring assignments list SET --failing` shows the errors.",
     ),
     Kind.LAGGING: (
         "A member's log is behind, because the member is unresponsive or slow.",

@@ -11,7 +11,7 @@ from uring.engine.metrics import Measures
 
 _SUFFIXES = {"counter": "_total", "info": "_info"}
 _SECTIONS = {
-    "Partitions and the ring": ("uring_partition", "uring_ring_"),
+    "Partitions and the ring": ("uring_partition", "uring_assignments_", "uring_ring_"),
     "Schedules and timers": ("uring_schedule_", "uring_timers_"),
 }
 

@@ -4,6 +4,7 @@ import json
 import os
 import threading
 from pathlib import Path
+from urllib.request import urlopen
 
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
@@ -43,6 +44,17 @@ class AssignmentTests(CommandTestCase):
         self.assertRegex(self.assignments("show", "bots", "user-7"), r"state +paused")
         self.assignments("remove", "bots", "user-7")
         self.assertIn("has no item", self.assignments("remove", "bots", "user-7", code=1))
+
+    def test_doctor_and_metrics_show_unserved_and_failing_items(self):
+        self.client.assignments("bots").add("bad")
+        self.assertIn("no worker has started", self.uring("doctor", code=8))
+        bots = self.serve(2)
+        wait_until(lambda: bots.list(failing=True))
+        report = self.uring("doctor", code=8)
+        self.assertIn("assignments list bots --failing", report)
+        self.assertNotIn("no worker has started", report)
+        with urlopen(f"http://{self.node.endpoint}/metrics") as answer:
+            self.assertIn(b'uring_assignments_failing{name="bots"} 1', answer.read())
 
     def test_imported_items_are_served_with_any_number_of_partitions(self):
         self.client.assignments("bots").add("acme", [1])

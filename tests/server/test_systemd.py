@@ -188,6 +188,7 @@ class FileTests(TestCase):
             ({"timers_hanging": 1, "timers_failed": 1}, "UringTimersHang"),
             ({"timers_failed": 1}, "UringTimersFail"),
             ({"timers_overdue_seconds": 61}, "UringTimersLate"),
+            ({"assignments_failing": 1}, "UringItemsFail"),
             ({"partitions_unserved": 3, "partitions_paused": 2}, "UringPartitionsUnserved"),
             ({"partitions_unserved": 2, "partitions_paused": 2}, None),
         ]

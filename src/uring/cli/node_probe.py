@@ -99,12 +99,14 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.all_schedules()),
             _attempt(client.all_timers()),
             _attempt(_process_problems(client)),
+            _attempt(client.all_assignments()),
             _attempt(client.probe_disk()),
         )
         if refusal := next((error for _, error in answers if _FULL in error), None):
             raise errors.Overloaded(refusal)  # the first question took the last connection
         (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:4]
         processes, _ = answers[4]
+        assignments, _ = answers[5]
         writes_ms, write_error = answers[-1]
         return evolve(
             result,
@@ -114,6 +116,7 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             partitions=tuple(partitions or ()),
             schedules=tuple(schedules or ()),
             timers=tuple(timers or ()),
+            assignments=tuple(assignments or ()),
             processes=tuple(processes or ()),
             ring_nodes=tuple(handoffs or ()),
         )

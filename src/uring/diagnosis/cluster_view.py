@@ -84,6 +84,8 @@ class ProbeResult:
     """The answer to GET /schedules."""
     timers: tuple[Mapping[str, Any], ...] = ()
     """The answer to GET /timers."""
+    assignments: tuple[Mapping[str, Any], ...] = ()
+    """The answer to GET /assignments."""
     processes: tuple[ProcessProblems, ...] = ()
     """The problems that processes have published."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()

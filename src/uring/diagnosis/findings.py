@@ -51,6 +51,7 @@ class Kind(StrEnum):
     HANGING_JOB = "hanging job"
     OVERDUE = "overdue run"
     FAILED_RUN = "failed run"
+    FAILING_ITEMS = "failing items"
     LAGGING = "lagging member"
     MEMBER_DOWN = "member down"
     NOT_RUNNING = "not running"

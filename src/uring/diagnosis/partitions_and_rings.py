@@ -7,9 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import ceil
 from typing import Any
 
+from uring.diagnosis.assignments import check_assignments
 from uring.diagnosis.cluster_view import ProbeResult
 from uring.diagnosis.findings import Finding, Kind
 from uring.diagnosis.jobs import check_processes, check_schedules, check_timers
+from uring.recipes.assignments import PARTITIONS_PREFIX
 from uring.recipes.partitions import COUNT_MAX, count_in
 
 STOP_SECONDS = 10.0
@@ -28,6 +30,7 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
         yield from check_schedules(result.schedules)
         yield from check_timers(result.timers)
         yield from check_processes(result.processes)
+        yield from check_assignments(result.assignments, result.partitions)
         for each in result.partitions:
             yield from _check_partitions(each)
             yield from _check_owners(each)
@@ -60,7 +63,10 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
             reason, advice = "their owners have just exited", "check again: they are being assigned"
         else:
             reason = "no worker is running"
-            advice = f"start the program that calls client.partitions({name!r})"
+            call = f"partitions({name!r})"
+            if name.startswith(PARTITIONS_PREFIX):
+                call = f"assignments({name.removeprefix(PARTITIONS_PREFIX)!r}).run"
+            advice = f"start the program that calls client.{call}"
         text = f"{count} of {found['count']} are not served: {reason}"
         yield Finding(Kind.UNSERVED, subject, text, next=[f"{look}  # {advice}"])
     late = [each for each in found["stopping"] if each["seconds"] >= STOP_SECONDS]

@@ -52,6 +52,8 @@ class WorkerRecord(Struct, frozen=True):
     """The wall-clock time when the process started."""
     command: str = ""
     """A hash of the command line, which itself may contain secrets."""
+    replaces: int = 0
+    """The previous ID of a worker that has joined again, for example after an outage."""
 
 
 class Report(Struct, frozen=True):
@@ -165,6 +167,10 @@ class Partitions:
     def is_by_load(self) -> bool:
         """Whether the partitions are balanced by load, because any worker asks for that."""
         return any(each.balance == "load" for each in self.workers.values())
+
+    def has_rejoined(self, worker: int) -> bool:
+        """Return whether the process of a former worker is running with a new ID."""
+        return any(each.replaces == worker for each in self.workers.values())
 
     def worker_name(self, worker: int) -> str | None:
         """Return the name of a running worker, or of one that should return; None for others."""

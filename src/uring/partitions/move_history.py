@@ -23,6 +23,7 @@ Reason: TypeAlias = Literal[
     "leave",
     "crash",
     "restart",
+    "rejoin",
     "balance",
     "drain",
     "failure",

@@ -256,6 +256,8 @@ class _Changes:
             reason = "failure"
         elif owned.worker in self.found.stopped:
             reason = "restart"
+        elif not present.released and self.found.has_rejoined(owned.worker):
+            reason = "rejoin"
         elif not present.released and has_crashed:
             reason = self._trial_of(part) or "crash"
         self.log.add(reason, part, name or str(owned.worker), next_)

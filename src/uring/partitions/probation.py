@@ -136,7 +136,7 @@ class Crashes:
                 served |= dict.fromkeys(found.parts(each), each.ownership.age(now))
         for worker, member in ended.items():
             del self.members[worker]
-            if not member.is_leaving and worker not in found.stopped:
+            if not (member.is_leaving or worker in found.stopped or found.has_rejoined(worker)):
                 self._ended(worker, member, lost[worker])
         suspects.advance(served)
         for worker, about in found.workers.items():

@@ -130,7 +130,7 @@ class HangingWorkTests(AssignmentsTestCase):
         self.workers["a"][0].stop()
         self.pass_time(STUCK_SECONDS + 0.2)
         self.assertEqual((self.owners, self.error_of("hangs")), ({"hangs": "a"}, STUCK))
-        self.assertEqual(sum("'hangs'" in line for line in self.logged), 1)
+        self.assertEqual(sum("'hangs' of 'bots':" in line for line in self.logged), 1)
         self.assertEqual(sum("'neighbour'" in line for line in self.logged), 0)
         finished.callback(None)
         self.pass_time(0.3)
@@ -151,7 +151,7 @@ class HangingWorkTests(AssignmentsTestCase):
         self.begin("a", stop_within=1)
         self.done(self.bots.remove("hangs"))
         self.pass_time(0.6)
-        self.assertEqual((limits, sum("'hangs'" in line for line in self.logged)), ([1], 1))
+        self.assertEqual((limits, sum(STUCK in line for line in self.logged)), ([1], 1))
         finished.callback(None)
         self.assertEqual(limits, [])
 

@@ -9,7 +9,8 @@ const SAMPLES_MAX = 60;
 const SPAN_SECONDS_MIN = 60;
 const WIDTH = 1000, HEIGHT = 100;
 const REASONS = {
-  start: "had no owner", join: "worker joined", leave: "worker left", crash: "worker crashed", restart: "worker returned",
+  start: "had no owner", join: "worker joined", leave: "worker left", crash: "crashed or unreachable",
+  restart: "worker returned", rejoin: "worker reconnected",
   balance: "balancing", drain: "drained", failure: "work failed", resize: "resized", pause: "paused", resume: "resumed",
   trial: "trial of a suspect", retry: "retry",
 };

@@ -63,6 +63,10 @@ _TIMERS = {
     "hanging": ("timers_hanging", "Timers that have timed out or are delaying their next run"),
     "workers": ("timers_workers", "Workers running a timer set"),
 }
+_ASSIGNMENTS = {
+    "items": ("assignments_items", "Items in the set"),
+    "failing": ("assignments_failing", "Items whose work fails or does not stop"),
+}
 _GAUGES = {
     "term": "The node's Raft term",
     "last_index": "Index of the last log entry",
@@ -170,17 +174,19 @@ class NodeCollector(Collector):
 
 @define(eq=False)
 class JobCollector(Collector):
-    """The metrics of the answers to GET /schedules and GET /timers."""
+    """The metrics of the answers to GET /schedules, GET /timers and GET /assignments."""
 
     schedules: Sequence[Mapping[str, Any]]
     timers: Sequence[Mapping[str, Any]]
+    assignments: Sequence[Mapping[str, Any]] = ()
 
     def collect(self) -> Iterator[core.Metric]:
         schedules = [
             {**each, "failed": bool(each["last"] and each["last"]["error"])}
             for each in self.schedules
         ]
-        for metrics, found in ((_SCHEDULES, schedules), (_TIMERS, self.timers)):
+        kinds = (_SCHEDULES, schedules), (_TIMERS, self.timers), (_ASSIGNMENTS, self.assignments)
+        for metrics, found in kinds:
             for field, (name, text) in metrics.items():
                 yield _labelled(name, text, "name", {each["name"]: each[field] for each in found})
 

@@ -29,6 +29,7 @@ from uring.api.rest.ring import RingRoutes
 from uring.api.rest.server_sent_events import serve_events
 from uring.api.schema import replies
 from uring.api.schema.arguments import ReadingTask
+from uring.api.schema.assignments import GetAllAssignments
 from uring.api.schema.asyncapi import asyncapi
 from uring.api.schema.node_status import (
     GetCluster,
@@ -110,7 +111,9 @@ class Rest(
         if self._registry is None:
             self._registry = make_registry(self.engine, lambda: self.counts(), self.bounds)
         jobs = JobCollector(
-            await self._measure(GetSchedules()), await self._measure(GetAllTimers())
+            await self._measure(GetSchedules()),
+            await self._measure(GetAllTimers()),
+            await self._measure(GetAllAssignments()),
         )
         text = generate_latest(self._registry) + generate_latest(jobs)
         return sized(request, CONTENT_TYPE, text)

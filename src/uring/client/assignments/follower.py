@@ -11,12 +11,18 @@ from uring.client.errors import RETRY_SECONDS
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.errors import UringError
 from uring.recipes.assignments import Keys, group
 from uring.recipes.partitions import partition_number
-from uring.runtime.base import Condition
+from uring.runtime.base import Cancellable, Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+LOAD_SECONDS = 15.0
+"""A partition whose items have not arrived after this time is reported.  A watch waits silently
+for as long as no node has room for it.
+"""
 
 
 class Follower:
@@ -28,19 +34,32 @@ class Follower:
         self._runners: dict[str, Runner] = {}
         """A runner stays here until its work has finished, and the item's next one waits."""
         self._is_stopping = False
+        self._loading: Cancellable | None = None
         self._changed = Condition(self._runtime)
 
     async def serve(self) -> None:
         """Run each item's work function until cancelled, and then wait for all of them to stop."""
+        report = partial(self._part._set_failing, "its items have not arrived")
+        self._loading = self._runtime.call_later(LOAD_SECONDS, report)
         try:
             await self._follow()
-        except (Exception, self._runtime.Cancelled):  # after GeneratorExit, nothing can be awaited
+        except (Exception, self._runtime.Cancelled) as error:  # GeneratorExit allows no await
+            if isinstance(error, UringError):
+                self._part._set_failing(f"its items cannot be watched: {error}")
             await self._stop()
             raise
         else:
             await self._stop()
         finally:
+            if self._loading is not None:
+                self._loading.cancel()
             self._errors.stop()
+
+    def _note_loaded(self) -> None:
+        if self._loading is not None:
+            self._loading.cancel()
+            self._loading = None
+            self._part._set_failing(None)
 
     async def _follow(self) -> None:
         prefix = self._keys.items + group(self._part.number, self._part.count)
@@ -51,6 +70,7 @@ class Follower:
                     # changed.  Catching up would then restart them without a greater token.
                     if changes.revision < self._part.token:
                         break
+                    self._note_loaded()
                     for key in changed:
                         self._update(key, found.get(key))
                     if self._part._loss is not None:

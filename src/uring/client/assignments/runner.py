@@ -14,6 +14,7 @@ from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
+from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.client.results import Item
 from uring.recipes.assignments import Record
 from uring.runtime.base import Runtime
@@ -83,6 +84,8 @@ class Runner:
         self._is_confirmed = False
         self._backoff = PAUSE_SECONDS
         self._error: str | None = None
+        self._failures = 0
+        self._problems = part._problems
         self._stop_limits = ExitStack()
 
     async def serve(self) -> None:
@@ -113,6 +116,8 @@ class Runner:
         """Clean up after :meth:`serve`, even if it was cancelled before it started."""
         self.item._lose("the worker is stopping")
         self._stop_limits.close()
+        self._problems.failing.resolve(self)
+        self._problems.stuck.resolve(self)
 
     async def _attempt(self) -> None:
         if not self._is_confirmed:
@@ -136,13 +141,21 @@ class Runner:
         self._store(text)
 
     def _store(self, error: str | None) -> None:
-        if error != self._error and self.item._loss is None:
+        if self.item._loss is not None:
+            return
+        self._failures += 1
+        if self._failures >= FAILURES_REPORTED:
+            self._problems.failing.report(self, f"{self.item.title}: {error}")
+        if error != self._error:
             self._error = error
             self._report(error)
 
     def _recover(self) -> None:
         if self.item._loss is None:
-            self._backoff, self._error = PAUSE_SECONDS, None
+            self._backoff = PAUSE_SECONDS
+            self._error = None
+            self._failures = 0
+            self._problems.failing.resolve(self)
             self._report(None)
 
     def _limit_stop(self) -> None:
@@ -161,4 +174,5 @@ class Runner:
             error=STUCK,
             part=self._part.title,
         )
+        self._problems.stuck.report(self, self.item.title)
         self._report(STUCK)

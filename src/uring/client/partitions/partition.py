@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, ExitStack
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
@@ -13,11 +14,14 @@ from uring.client.errors import InvalidType, InvalidValue
 from uring.client.fencing import FencedKey
 from uring.client.key_calls import KeyCalls
 from uring.client.partitions.load_meter import LoadMeter
+from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.transactions import put_op
 from uring.runtime.base import Condition, Runtime
 
 T = TypeVar("T")
 LOAD_MAX = 1e100
+STUCK_SECONDS = 10.0
+"""Work that is still running this long after losing its partition is reported."""
 
 
 @define(eq=False)
@@ -47,6 +51,7 @@ class Partition(FencedKey):
     """Returns a context manager that kills this process if it lasts more than these seconds."""
     _on_end: Callable[[Partition], None]
     """Called, perhaps repeatedly, when the partition is lost and its work has ended."""
+    _problems: WorkerProblems
     was_offered: bool = False
     """Whether the previous owner gave up the partition because ``work`` kept failing."""
     _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
@@ -127,9 +132,15 @@ class Partition(FencedKey):
         self._has_failed = True
         self._lose("its work failed")
 
-    def _set_failing(self, is_failing: bool) -> None:
-        if self._loss is None:
-            self._on_failing(self.number, is_failing)
+    def _set_failing(self, error: str | None) -> None:
+        """Report the last error of work that keeps failing, or None once it has recovered."""
+        if self._loss is not None:
+            return
+        self._on_failing(self.number, error is not None)
+        if error is None:
+            self._problems.failing.resolve(self)
+        else:
+            self._problems.failing.report(self, f"{self.title}: {error}")
 
     def release_op(self) -> dict[str, Any]:
         """Return the transaction operation that marks this partition as released.  Internal."""
@@ -141,10 +152,18 @@ class Partition(FencedKey):
         self._check_lease()
 
     def _lose(self, reason: str) -> None:
-        if self._loss is None and self._runs and self.stop_within is not None:
-            self._limit.enter_context(self._killed_after(self.stop_within))
+        self._problems.failing.resolve(self)
+        if self._loss is None and self._runs:
+            self._limit_stop()
         super()._lose(reason)
         self._check_end()
+
+    def _limit_stop(self) -> None:
+        if self.stop_within is not None:
+            self._limit.enter_context(self._killed_after(self.stop_within))
+        report = partial(self._problems.stuck.report, self, self.title)
+        self._limit.callback(self._problems.stuck.resolve, self)
+        self._limit.callback(self._runtime.call_later(STUCK_SECONDS, report).cancel)
 
     def _check_end(self) -> None:
         if self._loss is not None and not self._runs:

@@ -12,7 +12,7 @@ from attrs import define, field
 from uring.client.abandoned_leases import LeaseCalls
 from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
-from uring.client.errors import InvalidValue
+from uring.client.errors import InvalidValue, is_transient
 from uring.client.partitions import partition_count
 from uring.client.partitions.owner_lookup import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
@@ -20,6 +20,7 @@ from uring.client.partitions.partition_count import check_count
 from uring.client.partitions.work_restarts import serve
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
 from uring.client.partitions.worker_options import WorkerOptions
+from uring.client.partitions.worker_problems import WorkerProblems
 from uring.errors import NotFound, UringError
 from uring.recipes.partitions import COUNT_MAX, Keys, partition_number
 from uring.runtime.base import Cancellable, Condition, Runtime, Task
@@ -29,6 +30,10 @@ if TYPE_CHECKING:
 
 HURRY_SECONDS = 2.0
 """If a worker is cancelled while it is leaving, it gets this long to hand over its partitions."""
+REFUSED_SECONDS = 1.0
+"""The delay before a worker tries to join again after a node has refused it."""
+WATCHED_SECONDS = 10.0
+"""A worker whose watch was refused has recovered if its next watches last this long."""
 
 
 def check_name(name: str) -> str:
@@ -59,6 +64,7 @@ class Partitions:
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
     """Notified when there is a new partition, when the worker must stop, and when it has left."""
+    _problems: WorkerProblems = field(init=False)
     _count: int = field(default=0, init=False)
     _followed: OwnerMap | None = field(default=None, init=False)
     """Has the present number of partitions, once its watch has read it."""
@@ -76,6 +82,7 @@ class Partitions:
         check_seconds("grace", self.grace)
         self._runtime = self._context.runtime
         self._changed = Condition(self._runtime)
+        self._problems = WorkerProblems(self._context, self.name)
 
     @property
     def _calls(self) -> LeaseCalls:
@@ -206,6 +213,7 @@ class Partitions:
         self.stop()
         self._followed.stop()
         self._joining.cancel()
+        self._problems.joining.resolve()
         try:
             if self._exit is not None and (self._exit.code or not self._worker.name):
                 await self._membership.fail()  # the same work may end the next worker, too
@@ -337,6 +345,8 @@ class Partitions:
             self._worker,
             self.keep_on,
             self._add,
+            self._problems,
+            0 if self._membership is None else self._membership.id,
             self.is_drained,
         )
         await membership.join()
@@ -347,22 +357,43 @@ class Partitions:
 
     async def _join_again(self) -> None:
         """Join again with a new lease whenever the present one, or its key, is gone."""
+        problem = self._problems.joining
+        trial_seconds = 0.0
         while (ended := self._membership) is not None:
-            await ended.until_over()
+            recovery = self._runtime.call_later(trial_seconds, problem.resolve)
+            try:
+                await ended.until_over()
+            finally:
+                recovery.cancel()
             ended.close()
             self._runtime.log.info("this worker is rejoining {name}", name=self.name)
-            while self._membership is ended:
-                try:
-                    # The number may be gone, too: it was deleted, or an older backup was restored.
-                    self._count = await partition_count.create(self._calls, self.name, self.count)
-                    await self._join()
-                except UringError as error:
-                    self._runtime.log.info(
-                        "joining {name} has failed: {error}", name=self.name, error=error
-                    )
-                    await self._runtime.sleep(RETRY_SECONDS)
-            with suppress(UringError):
-                await ended.hand_back()
+            if ended.error is None:
+                trial_seconds = 0.0
+                await self._replace(ended)  # first, so that the partitions can come back
+                await self._hand_back(ended)
+            else:
+                trial_seconds = WATCHED_SECONDS
+                problem.report(f"cannot watch its partitions: {ended.error}")
+                await self._hand_back(ended)
+                await self._runtime.sleep(REFUSED_SECONDS)
+                await self._replace(ended)
+
+    async def _replace(self, ended: Membership) -> None:
+        while self._membership is ended:
+            try:
+                # The number may be gone, too: it was deleted, or an older backup was restored.
+                self._count = await partition_count.create(self._calls, self.name, self.count)
+                await self._join()
+            except UringError as error:
+                self._runtime.log.info(
+                    "joining {name} has failed: {error}", name=self.name, error=error
+                )
+                self._problems.joining.report(f"cannot join: {error}")
+                await self._runtime.sleep(RETRY_SECONDS if is_transient(error) else REFUSED_SECONDS)
+
+    async def _hand_back(self, ended: Membership) -> None:
+        with suppress(UringError):
+            await ended.hand_back()
 
     def _add(self, part: Partition) -> None:
         self._count = part.count

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Any
 
 from uring.client.fencing import LockLost
+from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.partition import Partition
+from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.runtime.base import Runtime
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
 """The initial and maximum delay before work is restarted.  The delay doubles with each failure."""
 FAILURES_MAX = 5
 """The number of failures in a row after which another worker gets the partition."""
-FAILURES_REPORTED = 3
-"""The number of failures in a row after which ``uring doctor`` reports the partition."""
 
 
 async def serve(
@@ -25,14 +24,23 @@ async def serve(
     on_exit: Callable[[SystemExit], None],
 ) -> None:
     """Call ``work(part)``, and restart it for as long as this worker owns the partition."""
-    pause, failures = PAUSE_SECONDS, 0
+    pause = PAUSE_SECONDS
+    failures = 0
+    recent_failures = 0
+
+    def recover() -> None:
+        nonlocal recent_failures
+        recent_failures = 0
+        part._set_failing(None)
+
     while part.is_held:
         # Work that has failed, and now runs for longer than any pause, has recovered.
-        recover = partial(part._set_failing, False)
         recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
         try:
             await part.run(work(part))
-            pause, failures = PAUSE_SECONDS, 0
+            pause = PAUSE_SECONDS
+            failures = 0
+            recover()
         except SystemExit as error:  # it would only end the thread of blocking work
             on_exit(error)
             break
@@ -41,11 +49,14 @@ async def serve(
             if is_stop or runtime.is_cancelling():
                 break
             runtime.log.failure("the work on {part} has failed", part=part.title)
-            pause, failures = min(2 * pause, PAUSE_SECONDS_MAX), failures + 1
+            pause = min(2 * pause, PAUSE_SECONDS_MAX)
+            failures += 1
+            recent_failures += 1
+            if recent_failures >= FAILURES_REPORTED:
+                part._set_failing(describe_error(error))
         finally:
             if recovered is not None:
                 recovered.cancel()
-        part._set_failing(failures >= FAILURES_REPORTED)
         if failures >= FAILURES_MAX and not part.was_offered:
             part.give_up()
         await part.wait_lost(pause)

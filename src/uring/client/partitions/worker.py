@@ -17,6 +17,7 @@ from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.load_reports import Report
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.worker_options import State, WorkerOptions
+from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
@@ -45,6 +46,9 @@ class Membership:
     """Whether the work continues until a node confirms that the lease has ended."""
     _on_part: Callable[[Partition], None]
     """Called with each partition that this worker gets."""
+    _problems: WorkerProblems
+    _replaces: int = 0
+    """The lease of this worker's previous membership, which shows that it has not crashed."""
     is_drained: bool = False
     """Whether the worker was drained, by itself or an operator, and so gets no partitions."""
     parts: dict[int, Partition] = field(factory=dict, init=False)
@@ -55,6 +59,8 @@ class Membership:
     _changed: Condition = field(init=False)
     """Notified when the lease has ended, and when work has ended or was released."""
     has_ended: bool = field(default=False, init=False)
+    error: Exception | None = field(default=None, init=False)
+    """The reason why this membership has ended, if a watch has failed."""
     _is_leaving: bool = field(default=False, init=False)
     _keeps_parts: bool = field(default=False, init=False)
     """Whether the partitions are not released, because they wait for this worker, or it fails."""
@@ -86,6 +92,10 @@ class Membership:
     @property
     def _keys(self) -> Keys:
         return Keys(self._partitions)
+
+    @property
+    def id(self) -> int:
+        return self._lease.id
 
     async def join(self) -> None:
         try:
@@ -158,7 +168,8 @@ class Membership:
             self.is_drained = is_drained  # for the next lease
             return
         key = f"{self._keys.workers}{self._lease.id}"
-        put = put_op(key, self._worker.text("drained" if is_drained else "active"), self._lease.id)
+        text = self._worker.text("drained" if is_drained else "active", self._replaces)
+        put = put_op(key, text, self._lease.id)
         done = await self._calls.txn([compare(key, "created", 0, ">")], [put], repeatable=True)
         self._know_drained(is_drained, done.revision)
 
@@ -235,7 +246,8 @@ class Membership:
         A request that was repeated may have stored the key twice.  The worker may have got
         partitions in the meantime.
         """
-        key, text = f"{self._keys.workers}{self._lease.id}", self._worker.text(state)
+        key = f"{self._keys.workers}{self._lease.id}"
+        text = self._worker.text(state, self._replaces)
         put = put_op(key, text, self._lease.id)
         done = await self._calls.txn(then=[put, *also], repeatable=True)
         self._lease.own_key, before = (key, text), done.results[0]
@@ -316,6 +328,7 @@ class Membership:
             raise
         except Exception as error:
             self._runtime.log.info("this worker is rejoining: {error}", error=error)
+            self.error = error
             self._finish(f"its changes cannot be watched: {error}")
 
     def _update(self, number: int, item: Item | None) -> None:
@@ -351,6 +364,7 @@ class Membership:
             killed_after=self._lease.killed_after,
             on_end=self._ended,
             on_failing=self._report.set_failing,
+            problems=self._problems,
             was_offered=bool(about.get("failed_on")),
             meter=meter,
         )
@@ -396,6 +410,7 @@ class Membership:
             while self._to_release and not self.has_ended:
                 await self._release_some(list(islice(self._to_release.values(), RELEASES_MAX)))
         finally:
+            self._problems.releasing.resolve()
             self._is_releasing = False
             self._changed.notify()
 
@@ -405,6 +420,7 @@ class Membership:
         except UringError as error:
             log = self._runtime.log
             log.info("{parts} partitions not released: {error}", parts=len(parts), error=error)
+            self._problems.releasing.report(f"cannot hand over its partitions: {error}")
             await self._runtime.sleep(RETRY_SECONDS)
             return
         for part in parts:

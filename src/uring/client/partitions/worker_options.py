@@ -51,7 +51,7 @@ class WorkerOptions:
         if self.balance not in ("count", "load"):
             raise InvalidValue(f'balance must be "count" or "load", not {self.balance!r}')
 
-    def text(self, state: State) -> str:
+    def text(self, state: State, replaces: int = 0) -> str:
         about = {
             "name": self.name,
             "weight": self.weight if state == "active" else 0,
@@ -60,6 +60,8 @@ class WorkerOptions:
             "value": self.value,
             "balance": self.balance,
         }
+        if replaces:
+            about["replaces"] = replaces
         return msgspec.json.encode(about | describe_process()).decode()
 
 

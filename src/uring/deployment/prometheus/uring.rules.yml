@@ -131,6 +131,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Timers of the set {{ $labels.name }} are up to {{ $value | humanizeDuration }} late; uring doctor says why"
+      - alert: UringItemsFail
+        expr: max by (job, name) (uring_assignments_failing > 0)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} items of the set {{ $labels.name }} are failing; uring assignments list --failing has the errors"
       - alert: UringPartitionsUnserved
         expr: max by (job, name) (uring_partitions_unserved - (uring_partitions_paused or 0 * uring_partitions_unserved) > 0)
         for: 1m

@@ -1,0 +1,143 @@
+"""A worker of partitions that makes no progress says so."""
+
+from functools import partial
+
+from twisted.internet.defer import Deferred
+
+from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from uring.client.key_calls import KeyCalls
+from uring.client.partitions.worker import Membership
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.engine.requests import read
+from uring.errors import BadRequest, Forbidden, Unauthorized
+from uring.partitions.model import load, partitions_range
+from uring.partitions.move_history import read_moves
+from uring.recipes.problems import PREFIX
+
+
+def refusing(error):
+    async def refuse(*arguments, **options):
+        raise error
+
+    return refuse
+
+
+class ProblemTests(PartitionsTestCase):
+    def setUp(self):
+        super().setUp()
+        self.worker = self.cluster.client()
+
+    def run_worker(self, work=None):
+        jobs = self.worker.partitions("jobs", 2, ttl=TTL)
+        self.running["a"] = jobs, self.start(jobs.run(work or partial(self.work, "a")))
+        self.pass_time(1)
+
+    def assert_problem(self, text):
+        (problem,) = self.worker.health().problems
+        self.assertRegex(problem, f"^the worker for partitions 'jobs' .*{text}")
+
+    def assert_recovered(self):
+        self.assertEqual(self.worker.health().problems, [])
+
+    def test_worker_whose_token_is_refused_is_unhealthy_until_it_rejoins(self):
+        self.run_worker()
+        refusal = self.patch(KeyCalls, "txn", refusing(Unauthorized("unknown token")))
+        self.cluster.leave()
+        self.pass_time(TTL + 6)
+        self.assertIn("cannot join: unknown token", self.worker.health().problems[-1])
+        refusal.restore()
+        self.cluster.away = False
+        self.pass_time(TTL + 2)
+        self.assertEqual(self.loads(), {"a": 2})
+        self.assert_recovered()
+
+    def test_worker_without_room_for_its_watches_is_unhealthy_and_rejoins_slowly(self):
+        limit = self.patch(FollowedKeys, "_read", refusing(BadRequest("too many watches")))
+        self.run_worker()
+        self.pass_time(5)
+        self.assert_problem("cannot watch its partitions: too many watches")
+        self.assertLess(self.cluster.asked.count("Grant"), 10)
+        self.assertEqual(len(self.keys(PREFIX)), 1)
+        limit.restore()
+        self.pass_time(15)
+        self.assertEqual(self.loads(), {"a": 2})
+        self.assert_recovered()
+
+    def test_work_that_keeps_failing_is_a_problem_until_it_recovers(self):
+        failures = {0: 3, 1: 1}
+
+        async def work(part):
+            if failures[part.number]:
+                failures[part.number] -= 1
+                raise KeyError("tenant")
+            await Deferred()
+
+        self.run_worker(work)
+        self.pass_time(4)
+        self.assert_recovered()
+        self.pass_time(3)
+        self.assert_problem("partition 0 of 'jobs': KeyError: 'tenant'$")
+        self.pass_time(40)
+        self.assert_recovered()
+        self.flushLoggedErrors(KeyError)
+
+    def test_stopped_worker_has_no_problems(self):
+        self.run_worker(refusing(KeyError()))
+        self.pass_time(8)
+        self.assert_problem(r"\(and 1 more\)")
+        self.stop("a")
+        self.assert_recovered()
+        self.flushLoggedErrors(KeyError)
+
+    def test_work_that_does_not_stop_is_a_problem_until_it_ends(self):
+        self.run_worker()
+        ending = self.end_slowly(1)
+        self.running["a"][0].stop()
+        self.pass_time(11)
+        self.assert_problem("partition 1 of 'jobs'")
+        ending.callback(None)
+        self.pass_time(1)
+        self.assert_recovered()
+
+    def test_partition_that_cannot_be_released_is_a_problem(self):
+        self.run_worker()
+        refusal = self.patch(Membership, "_release_all", refusing(Forbidden("read only")))
+        self.begin("b", count=2)
+        self.pass_time(5)
+        self.assert_problem("cannot hand over its partitions: read only")
+        refusal.restore()
+        self.pass_time(1)
+        self.assert_recovered()
+
+
+class OutageTests(PartitionsTestCase):
+    def reasons(self):
+        (keys,) = self.done(read(self.cluster.engine, partitions_range("jobs")))
+        return {each.reason for each in read_moves(load("jobs", keys.items))}
+
+    def test_workers_that_outlive_an_outage_have_not_crashed(self):
+        self.begin("a")
+        self.begin("b")
+        self.begin("c", name="named")
+        self.patch(self.cluster.lessor, "step", 0.0)  # a new leader renews all leases
+        self.cluster.leave()
+        self.pass_time(2 * TTL)
+        self.cluster.away = False
+        self.pass_time(3)
+        self.assertEqual(len(self.working), 8)
+        self.assertEqual(self.reasons() & {"crash", "rejoin", "trial"}, {"rejoin"})
+        self.assertEqual(self.cluster.engine.measures.partition_crashes["jobs"], 0)
+
+    def test_worker_that_dies_after_it_has_rejoined_has_crashed(self):
+        self.begin("a")
+        self.cluster.leave()
+        self.pass_time(2 * TTL)
+        self.cluster.away = False
+        self.pass_time(3)
+        self.assertNotIn("crash", self.reasons())
+        self.begin("b")
+        crashes = self.cluster.engine.measures.partition_crashes
+        before = crashes["jobs"]
+        self.kill("a")
+        self.pass_time(2 * TTL)
+        self.assertEqual(crashes["jobs"], before + 1)
