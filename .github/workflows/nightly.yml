@@ -20,6 +20,7 @@ jobs:
         environment:
           - py311 # the quick and the slow tests, against the wheel
           - oldest
+          - frameworks-oldest
           - package
           - docs
           - tutorial
@@ -42,6 +43,8 @@ jobs:
           - upgrade
           - watching
         include:
+          - environment: frameworks-newest
+            python: "3.13"
           - environment: sim
             # Each night has new seeds.
             arguments: -- --seeds 1000 --start ${{ github.run_number }}000
@@ -55,7 +58,7 @@ jobs:
           fetch-depth: 0 # "upgrade" installs the releases from the history
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: ${{ matrix.python || '3.11' }}
       - name: Install tox and the programs that the runs start
         run: |
           sudo apt-get update -qq
