@@ -51,6 +51,7 @@ PACKAGES: dict[str, str] = {
     "testbed": "client errors runtime testing",
     "pytest_plugin": "client testbed",
     "integrations": "batching client errors inputs recipes runtime testbed testing",
+    "database": "integrations",
     "service": "server",
     "options": "server",
     "recover": "cli",
@@ -76,11 +77,14 @@ FRAMEWORKS = {
 
 BRIDGE = (
     "uring.integrations.celery.configuration imports uring.integrations.django",
+    "uring.database imports uring.integrations.celery",
+    "uring.integrations.celery.database.installer imports django",
     "uring.integrations.celery.database.rows imports django",
     "uring.integrations.celery.database.scheduler imports django",
     "uring.integrations.celery.delayed_tasks imports uring.integrations.django",
     "uring.integrations.celery.delayed_sender imports uring.integrations.django",
     "uring.integrations.celery.django_project imports django",
+    "uring.integrations.celery.eager imports uring.integrations.django",
 )
 """Beat uses the client and the database of a Django project, and imports them only in one."""
 

@@ -12,6 +12,7 @@ FILES = (
     "uring/__init__.py",
     "uring/py.typed",
     "uring/batching.py",
+    "uring/database.py",
     "uring/errors.py",
     "uring/inputs",
     "uring/recipes",

@@ -7,7 +7,9 @@ ACTIVE_BEAT = "active-beat"
 DELAYED_TASKS = "delayed-tasks"
 """The suffix of the set of timers that ``send_later`` uses."""
 # These are below schedules/, which the token of each beat can write.
-ELECTION, SENT = "schedules/beats/election/", "schedules/beats/sent/"
+ELECTION = "schedules/beats/election/"
+SENT = "schedules/beats/sent/"
+UNRECORDED = "schedules/beats/unrecorded/"
 
 
 def delayed_tasks(prefix: str) -> str:

@@ -4,9 +4,13 @@ import logging
 import uuid
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
+from http import HTTPStatus
 from unittest import mock
 
-from celery import Celery, chord, group
+from celery import Celery, _state, chord, current_app, group
+from celery.backends.cache import CacheBackend
+from celery.canvas import Signature
+from kombu import pools
 from kombu.exceptions import OperationalError
 
 from tests.integrations.celery.support import BeatTestCase
@@ -30,6 +34,7 @@ class DelayedTests(BeatTestCase):
             pass
 
         self.remind = remind
+        self.patch(logging.getLogger("uring.client"), "disabled", True)
 
     def messages(self, queue=None):
         """Return what the broker has when all tasks that are due have been sent."""
@@ -77,7 +82,6 @@ class DelayedTests(BeatTestCase):
                 raise OperationalError("the broker is down")
 
         self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 0))
-        self.patch(logging.getLogger("uring.client"), "disabled", True)
         self.app.send_task = send_task
         task_id = send_later(self.remind.s(17), name="a", after=0)
         self.start(self.app)
@@ -96,6 +100,99 @@ class DelayedTests(BeatTestCase):
                 sent.append([it.headers["id"] for it in self.messages()])
             self.assertEqual((sent[0], len(sent[0])), (sent[1], count))
 
+    def test_outage_of_the_broker_is_reported_until_a_task_is_sent(self):
+        self.patch(delayed_sender, "BACKOFF_SECONDS", (0.01, 60))
+        self.app.send_task = mock.Mock(side_effect=OperationalError("the broker is down"))
+        send_later(self.remind.s(17), name="a", after=0)
+        health = self.start(self.app)._configuration.client.health
+        self.until(lambda: "the broker is down" in " ".join(health().problems))
+        del self.app.send_task
+        self.until(health)
+
+    def test_failure_of_the_result_backend_is_retried(self):
+        self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 0))
+        send_later(chord([self.remind.s(1)], self.remind.s()), name="a", after=0)
+        with mock.patch.object(CacheBackend, "set", side_effect=RuntimeError("read-only")):
+            self.start(self.app)
+            self.until(lambda: self.timers.get("a").attempts > 1)
+        self.assertEqual(len(self.messages()), 1)
+
+    def test_tasks_that_get_the_previous_result_are_accepted(self):
+        first = self.remind.s(17)
+        for canvas in (first | self.remind.s(), chord([first], self.remind.s())):
+            send_later(canvas, name="a", after=60)
+        send_later(first | group(self.remind.s(), self.remind.s()), name="a", after=60)
+
+    def test_refused_task_fails_for_good_at_its_first_attempt(self):
+        self.app.conf.task_create_missing_queues = False
+        good = self.remind.s(17)
+        refused = {
+            "queue": good.clone().set(queue="mial"),
+            "expires": good.clone().set(expires="soon"),
+            "countdown": good.clone().set(countdown="soon"),
+            "serializer": good.clone().set(serializer="unknown"),
+            "compression": good.clone().set(compression="unknown"),
+        }
+        for name, each in refused.items():
+            send_later(each, name=name, after=0)
+        self.timers.set("unreadable", after=0, data=17)
+        self.start(self.app)
+        self.until(lambda: all(each.failed for each in self.timers.list()))
+        self.assertEqual([each.attempts for each in self.timers.list()], [1] * 6)
+
+    def test_group_that_a_deployment_has_made_invalid_sends_no_member(self):
+        self.remind.typing = False
+        send_later(group(self.remind.s(17), self.remind.s()), name="a", after=0)
+        self.remind.typing = True
+        self.app.send_task = mock.Mock()
+        self.start(self.app)
+        self.until(lambda: self.timers.get("a").failed)
+        self.app.send_task.assert_not_called()
+
+    def test_each_canvas_is_sent_with_one_producer(self):
+        self.app.conf.broker_url = f"memory://{self.queue}"  # each URL has a pool of its own
+        self.addCleanup(pools.set_limit, pools.get_limit())
+        self.app.conf.broker_pool_limit = 1
+        chain = self.remind.si(1) | self.remind.si(2)
+        canvases = [chain, group(chain, chain), chord([chain, chain], self.remind.s())]
+        for number, canvas in enumerate(canvases):
+            send_later(canvas, name=str(number), after=0)
+        self.start(self.app)
+        self.assertEqual(len(self.messages()), 5)
+
+    def test_current_app_stands_for_the_application(self):
+        self.addCleanup(_state._set_current_app, _state._tls.current_app)
+        self.app.set_current()
+        send_later(Signature("remind", args=[17]), name="a", after=60)
+        self.assertIsNotNone(self.timers.get("a"))
+        self.assertTrue(cancel_later(current_app, "a"))
+
+    def test_unless_waiting_keeps_a_waiting_task_and_replaces_a_failed_one(self):
+        def request(name):
+            return send_later(self.remind.s(2), name=name, after=60, replace="unless_waiting")
+
+        waiting = send_later(self.remind.s(1), name="waiting", after=60)
+        failed = send_later(self.remind.s(1).set(serializer="unknown"), name="failed", after=0)
+        self.start(self.app)
+        self.until(lambda: self.timers.get("failed").failed)
+        self.assertEqual(request("waiting"), waiting)
+        self.assertEqual(request("failed"), self.timers.get("failed").data["id"])
+        self.assertNotEqual(self.timers.get("failed").data["id"], failed)
+
+    def test_arguments_that_json_changes_cause_a_warning_with_another_serializer(self):
+        def warns(signature):
+            with mock.patch.object(logging.getLogger("uring.celery"), "warning") as warning:
+                send_later(signature, name="a", after=60)
+            return warning.called
+
+        changed = self.remind.s({1: (2, 3)})
+        self.assertFalse(warns(changed))
+        self.assertTrue(warns(changed.clone().set(serializer="pickle")))
+        self.remind.serializer = "pickle"
+        self.assertTrue(warns(self.remind.s(17) | changed))
+        self.assertTrue(warns(self.remind.s(17, status=HTTPStatus.OK)))
+        self.assertFalse(warns(self.remind.s({"a": [2]}, sum=Decimal(1))))
+
     def test_beat_without_access_to_timers_warns_and_sends_its_entries(self):
         self.patch(Timers, "run", mock.Mock(side_effect=Forbidden("no")))
         self.patch(delayed_sender.log, "warning", warning := mock.Mock())
@@ -110,6 +207,9 @@ class DelayedTests(BeatTestCase):
         for kind, text, signature, options in [
             (TypeError, "signature", self.remind, {"after": 1}),
             (TypeError, "order", self.remind.s(), {"after": 1}),
+            (TypeError, "order", group(good, self.remind.s()), {"after": 1}),
+            (TypeError, "order", chord([good, self.remind.s() | good], good), {"after": 1}),
+            (TypeError, "unless_waiting", good, {"after": 1, "replace": "waiting"}),
             (TypeError, "JSON", self.remind.s(object()), {"after": 1}),
             (ValueError, "exactly one", good, {}),
             (ValueError, "exactly one", good, {"after": 1, "at": datetime.now(UTC)}),

@@ -3,11 +3,13 @@
 import tempfile
 from pathlib import Path
 from threading import Event, Thread
+from unittest import mock
 
 import sentry_sdk
-from celery import Task, beat
+from celery import Celery, Task, beat
 from celery.schedules import BaseSchedule, crontab
 from kombu.exceptions import EncodeError, OperationalError
+from kombu.transport import memory
 from sentry_sdk.integrations.celery import CeleryIntegration
 from sentry_sdk.integrations.celery.beat import _wrap_beat_scheduler
 
@@ -50,6 +52,17 @@ class RefusalTests(BeatTestCase):
             app.send_task("a")
 
         self.assertEqual(len(self.attempts(apply_async)), 1)
+
+    def test_unknown_queue_is_not_retried(self):
+        def apply_async(app):
+            app.conf.task_create_missing_queues = False
+            Celery.send_task(app, "a", queue="mial")
+
+        self.assertEqual(len(self.attempts(apply_async)), 1)
+
+    def test_any_error_of_the_transport_is_retried(self):
+        with mock.patch.object(memory.Channel, "_put", side_effect=KeyError("connection")):
+            self.assertEqual(len(self.attempts(lambda app: Celery.send_task(app, "a"))), 3)
 
     def test_outage_of_a_server_is_retried(self):
         calls = self.attempts(self.raising(OperationalError()))

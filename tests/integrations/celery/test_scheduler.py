@@ -112,6 +112,17 @@ class FailureTests(BeatTestCase):
         self.assertEqual(self.world.tasks(), [("a", 80), ("a", 100)])
         self.assertEqual([each.id == failed.id for each in self.world.sent], [True, False])
 
+    def test_failed_send_is_reported_until_any_beat_has_sent_the_task(self):
+        cut_off = self.beat({"a": 60})
+        other = self.beat({"a": 60})
+        health = cut_off._configuration.client.health
+        cut_off.app.after_sending = refuse
+        self.run_for(60, cut_off, step=60)
+        self.assertIn("the broker is down", " ".join(health().problems))
+        self.settle(other)
+        self.run_for(1, other, cut_off, step=1)
+        self.assertEqual(health().problems, [])
+
     def test_beat_without_a_broker(self):
         cut_off, other = self.beat({"a": 60}), self.beat({"a": 60})
         cut_off.app.after_sending = refuse

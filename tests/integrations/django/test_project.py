@@ -28,13 +28,21 @@ class ProjectTests(ProjectTestCase):
         self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
         self.run_cases()
 
-    @skipUnless(find_spec("django_celery_beat"), "needs django-celery-beat")
-    def test_beat_uses_the_database(self):
+    def run_beat_cases(self, *cases):
         apps = ["uring.integrations.django", PROJECT, "django_celery_beat"]
         self.settings["INSTALLED_APPS"] = apps
         # django-celery-beat reads before it writes, which fails at once if SQLite is busy.
         self.environment["TRANSACTION_MODE"] = "IMMEDIATE"
-        self.manage("test", f"{PROJECT}.cases_beat", f"{PROJECT}.cases_database_beat")
+        self.manage("test", *(f"{PROJECT}.cases_{each}" for each in cases))
+
+    @skipUnless(find_spec("django_celery_beat"), "needs django-celery-beat")
+    def test_beat_uses_the_database(self):
+        self.run_beat_cases("beat", "database_beat", "locked_rows")
+
+    @skipUnless(find_spec("django_celery_beat"), "needs django-celery-beat")
+    def test_beat_waits_for_no_lock_on_postgresql(self):
+        self.environment["POSTGRES_PORT"] = str(self.enterContext(running_postgres()).port)
+        self.run_beat_cases("locked_rows")
 
     def test_real_cluster_is_untouched(self):
         node = self.enterContext(fresh_node())

@@ -3,7 +3,7 @@
 Start with ``base_scheduler.py``, which both schedulers extend.  ``scheduler.py`` implements
 ``-S uring``, and uses ``sender.py`` to send the entries that are due.  ``database/`` implements
 ``-S uring.database``.  ``delayed_tasks.py`` stores delayed tasks as timers, and
-``delayed_sender.py`` sends them.
+``delayed_sender.py`` sends them, or ``eager.py`` runs them in tests.
 """
 
 from uring.integrations.celery.delayed_tasks import cancel_later, send_later

@@ -30,6 +30,7 @@ class BaseScheduler(beat.Scheduler):
         if self._delayed is None:
             self._delayed = DelayedSender(self.app, self._configuration)
             self._start()
+        self._delayed.supervise()
         return self._tick()
 
     def close(self) -> None:

@@ -2,14 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from traceback import walk_tb
 from typing import Any
 
 from celery.beat import SchedulingError
-from kombu.exceptions import EncodeError
 
-_OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError"}
+_OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError", "TimeoutError"}
 """Kombu, Redis and each database driver have their own classes with these names."""
+_REFUSALS = {"EncodeError", "SerializerNotInstalled", "UndefinedQueueException"}
+"""Kombu's errors for a message that can never be sent.  Only its SQS transport has the last."""
+_PREPARATION = {
+    ("celery.app.routes", "route"),
+    ("celery.app.amqp", "as_task_v1"),
+    ("celery.app.amqp", "as_task_v2"),
+    ("kombu.messaging", "_prepare"),
+}
+"""The functions that route, build and encode a message, each with its module."""
+_BACKENDS = ("celery.backends.", "django_celery_results.")
+_OPTION_READERS = ("celery.app.", "celery.utils.", "dateutil.", "kombu.messaging", "kombu.entity")
+"""The modules that read a task's options, and do no input or output themselves."""
 
 
 def connect_once(connection: Any) -> None:
@@ -22,23 +34,43 @@ def connect_once(connection: Any) -> None:
 
 
 def is_refusal(error: BaseException) -> bool:
-    """Return whether ``error`` was caused by the task or its arguments, not by an outage.
+    """Return whether the task or its arguments caused ``error``, so that a retry is pointless.
 
     Broker transports can raise any type of exception, and so can libraries such as celery-once.
-    This function therefore mostly looks at where the error was raised.
+    This function therefore mostly looks at where the error was raised.  Beat's own errors are no
+    refusals unless ``apply_async`` has raised them.
     """
     cause = error.__context__
-    if not isinstance(error, SchedulingError) or cause is None:
-        return False
-    if isinstance(cause, EncodeError):
+    return isinstance(error, SchedulingError) and cause is not None and is_caused_by_task(cause)
+
+
+def is_caused_by_task(error: BaseException) -> bool:
+    """Like :func:`is_refusal`, for an error that a task's or signature's ``apply_async`` raised."""
+    # A task's own apply_async may have wrapped the error of the broker.
+    chain = list(_with_contexts(error))
+    kinds = {kind.__name__ for each in chain for kind in type(each).__mro__}
+    if kinds & _REFUSALS:
         return True
-    is_outage = any(kind.__name__ in _OUTAGES for kind in type(cause).__mro__)
-    return not is_outage and not _arose_in_publishing(cause)
+    return not kinds & _OUTAGES and not any(_arose_in_publishing(each) for each in chain)
 
 
-def _arose_in_publishing(error: BaseException | None) -> bool:
-    """A task's own ``apply_async`` may have wrapped the error of the broker."""
-    return error is not None and (
-        any(frame.f_code.co_name == "send_task" for frame, _ in walk_tb(error.__traceback__))
-        or _arose_in_publishing(error.__context__)
-    )
+def _with_contexts(error: BaseException | None) -> Iterator[BaseException]:
+    while error is not None:
+        yield error
+        error = error.__context__
+
+
+def _arose_in_publishing(error: BaseException) -> bool:
+    """Celery's ``send_task`` first routes and builds the message, which involves no broker."""
+    places = [
+        (frame.f_globals.get("__name__", ""), frame.f_code.co_name)
+        for frame, _ in walk_tb(error.__traceback__)
+    ]
+    if any(module.startswith(_BACKENDS) for module, _ in places):  # groups and chords write there
+        return not isinstance(error, NotImplementedError)
+    if all(function != "send_task" for _, function in places):
+        return False
+    if _PREPARATION.intersection(places):
+        return False
+    is_invalid_option = isinstance(error, TypeError | ValueError | LookupError)
+    return not (is_invalid_option and places[-1][0].startswith(_OPTION_READERS))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import sys
 import time
 from collections.abc import Iterator
@@ -11,14 +12,18 @@ from threading import Thread
 from typing import Any
 
 from celery import Celery
+from celery.canvas import Signature
 
 from uring.client.jobs.error_text import describe_error
-from uring.client.sync import Run, Timers
-from uring.integrations.celery.broker import connect_once
+from uring.client.problems import Problem
+from uring.client.sync import GiveUp, Run, Timers
+from uring.integrations.celery.broker import connect_once, is_caused_by_task
 from uring.integrations.celery.configuration import Configuration, can_use_django_client
-from uring.integrations.celery.delayed_tasks import decode
 from uring.integrations.celery.django_project import close_old_connections
+from uring.integrations.celery.entry_problems import subject
+from uring.integrations.celery.producers import ReentrantProducers
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
+from uring.integrations.celery.signatures import check_arguments, decode
 from uring.recipes.celery_names import delayed_tasks
 
 CONCURRENCY = 4
@@ -35,11 +40,20 @@ class DelayedSender:
     """
 
     def __init__(self, app: Celery[Any], configuration: Configuration) -> None:
-        self._app, self._configuration = app, configuration
+        self._app = app
+        self._configuration = configuration
+        self._producers = ReentrantProducers.of(app)
+        self._outage = Problem(configuration.client._core._context, subject(configuration))
+        self._failed_at = -math.inf
         self._timers: Timers | None = None
         self._is_stopping = False
         self._thread = Thread(target=self._serve, name="uring-delayed-tasks", daemon=True)
         self._thread.start()
+
+    def supervise(self) -> None:
+        """Stop reporting an outage once its tasks were cancelled, or sent by another beat."""
+        if time.monotonic() > self._failed_at + 2 * BACKOFF_SECONDS[1]:
+            self._outage.resolve()
 
     @contextmanager
     def stopping(self) -> Iterator[None]:
@@ -49,6 +63,7 @@ class DelayedSender:
             self._timers.stop()
         yield
         self._thread.join(max(0, deadline - time.monotonic()))
+        self._outage.resolve()
 
     def _serve(self) -> None:
         prefix, ttl, client, _ = self._configuration
@@ -80,8 +95,28 @@ class DelayedSender:
     def _send(self, run: Run) -> None:
         self._app.set_current()  # for this thread
         close_old_connections()
-        signature = decode(self._app, run.data)
+        try:
+            signature = decode(self._app, run.data)
+            check_arguments(signature)  # before any member of a group is sent
+        except Exception as error:
+            raise GiveUp(describe_error(error)) from error
         log.info("Scheduler: Sending delayed task %s (%s)", run.timer, signature["task"])
-        with self._app.producer_or_acquire() as producer:
+        try:
+            self._publish(signature)
+        except GiveUp:
+            raise
+        except Exception as error:
+            self._failed_at = time.monotonic()
+            self._outage.report(f"cannot send delayed tasks: {describe_error(error)}")
+            raise
+        self._outage.resolve()
+
+    def _publish(self, signature: Signature[Any]) -> None:
+        with self._producers.hold() as producer:
             connect_once(producer.connection)
-            signature.apply_async(producer=producer)
+            try:
+                signature.apply_async(producer=producer)
+            except Exception as error:
+                if is_caused_by_task(error):
+                    raise GiveUp(describe_error(error)) from error
+                raise

@@ -9,13 +9,15 @@ from functools import cache, partial
 from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakKeyDictionary
 
-from celery import Celery, Task
+from celery import Celery
 from celery.canvas import Signature
-from kombu.utils.json import dumps, loads
+from celery.local import Proxy
 
+from uring.client import endpoint_override
 from uring.client.errors import InvalidType, InvalidValue
+from uring.client.jobs.timers.records import Replace, check_replace
 from uring.client.sync import Timers
-from uring.client.transport import json_text
+from uring.integrations.celery import eager
 from uring.integrations.celery.configuration import (
     Configuration,
     can_use_django_client,
@@ -23,6 +25,7 @@ from uring.integrations.celery.configuration import (
     read_prefix,
 )
 from uring.integrations.celery.django_project import django_settings
+from uring.integrations.celery.signatures import encode
 from uring.recipes.celery_names import delayed_tasks
 
 if TYPE_CHECKING:
@@ -41,7 +44,7 @@ def send_later(
     name: str,
     after: float | timedelta | None = None,
     at: datetime | None = None,
-    replace: bool = True,
+    replace: Replace = True,
     using: str | None = None,
 ) -> str | None:
     """Schedule a Celery task to be sent later by beat, and return the task's ID.
@@ -49,12 +52,16 @@ def send_later(
     Pass either ``after`` or ``at``.  Inside a Django transaction, the task is scheduled only if the
     transaction commits.  Raises ValueError or TypeError for an invalid argument.
 
+    With ``task_always_eager``, the task runs in this process, without the delay.  In a test that
+    has a node, it runs when ``advance()`` reaches its time.
+
     :param signature: The task to send, such as ``remind.s(17)``.
     :param name: Identifies the delayed task, so that you can replace or cancel it.
     :param after: The delay, in seconds or as a timedelta.
     :param at: The datetime at which to send the task.
     :param replace: If False, an existing delayed task with the same ``name`` is kept, and its ID is
-        returned.  Inside a transaction, that ID is not known yet, so the result is None.
+        returned.  With "unless_waiting", it is kept only if it is still waiting to be sent.  Inside
+        a transaction, the ID is not known yet in either case, so the result is None.
     :param using: The alias of the Django database in which to record the delayed task.  Defaults to
         whichever database has an open transaction.
     """
@@ -62,13 +69,21 @@ def send_later(
         raise InvalidType(f"send_later needs a signature, such as remind.s(17), not {signature!r}")
     if (after is None) == (at is None):
         raise InvalidValue("send_later needs exactly one of after=SECONDS and at=DATETIME")
-    data = _encode(signature)
+    app = _unwrapped(signature.app)
+    data = encode(signature)
+    arguments = {"after": after, "at": at, "data": data, "replace": replace}
+    if _runs_immediately(app):
+        _own_timers(app).check(name, **arguments)
+        _after_commit(partial(eager.run_task, app, data))
+        return str(data["id"])
+    if app.conf.task_always_eager:
+        eager.run_during_advance(app, _own_timers(app))
 
     def store(timers: Timers | TimerSet) -> Any:
         return timers.set(name, after=after, at=at, data=data, replace=replace)
 
-    timer = _change(signature.app, name, using, store, after=after, at=at, data=data)
-    stored = data if replace else timer and timer.data
+    timer = _change(app, name, using, store, **arguments)
+    stored = data if check_replace(replace) is True else timer and timer.data
     return stored.get("id") if isinstance(stored, dict) else None
 
 
@@ -81,33 +96,30 @@ def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bo
     """
     if not isinstance(app, Celery):
         raise InvalidType(f"cancel_later needs the Celery application first, not {app!r}")
+    app = _unwrapped(app)
+    if _runs_immediately(app):
+        _own_timers(app).check(name, after=0)
+        return False
     return _change(app, name, using, lambda timers: timers.cancel(name), after=0)
 
 
-def decode(app: Celery[Any], data: Any) -> Signature[Any]:
-    return app.signature(loads(json_text.encode(data["signature"])))
+def _unwrapped(app: Any) -> Celery[Any]:
+    """``current_app`` is a proxy, which can stand for another application at the next call."""
+    unwrapped: Celery[Any] = app._get_current_object() if isinstance(app, Proxy) else app
+    return unwrapped
 
 
-def _encode(signature: Signature[Any]) -> dict[str, Any]:
-    """Return the data of the timer, in which each task has its ID."""
-    _check_arguments(signature)
-    try:
-        copy = signature.app.signature(loads(dumps(signature)))
-        task_id = copy.freeze().id
-        return {"id": task_id, "signature": json_text.decode(dumps(copy).encode())}
-    except (TypeError, ValueError) as error:
-        raise InvalidType(
-            f"the arguments and options of a delayed task must be valid for Celery's JSON: {error}"
-        ) from None
+def _runs_immediately(app: Celery[Any]) -> bool:
+    return bool(app.conf.task_always_eager) and not endpoint_override.is_active()
 
 
-def _check_arguments(signature: Signature[Any]) -> None:
-    """Raise TypeError now, and not in a beat.  A task's own ``apply_async`` may add arguments."""
-    task: Any = signature.app.tasks.get(signature["task"])
-    if task is None or signature["subtask_type"] or not task.typing:
-        return
-    if task.__class__.apply_async is Task.apply_async and hasattr(task, "__header__"):
-        task.__header__(*signature.args, **signature.kwargs)
+def _configuration(app: Celery[Any]) -> Configuration:
+    return _configurations.get(app) or _configurations.setdefault(app, configure(app))
+
+
+def _own_timers(app: Celery[Any]) -> Timers:
+    configuration = _configuration(app)
+    return configuration.client.timers(delayed_tasks(configuration.prefix))
 
 
 def _change(
@@ -118,21 +130,35 @@ def _change(
     **arguments: Any,
 ) -> T | None:
     """Apply ``change`` now, or with the open transaction.  ``arguments`` are checked before."""
-    configuration = _configurations.get(app) or _configurations.setdefault(app, configure(app))
-    if can_use_django_client(app, configuration.client):
+    if can_use_django_client(app, _configuration(app).client):
         from uring.integrations.django import timers
 
         return change(timers(delayed_tasks(read_prefix(app)), using=using))
-    own = configuration.client.timers(delayed_tasks(configuration.prefix))
-    if django_settings() is not None:
-        from uring.integrations.django.commit_hooks import change_on_commit, open_transactions
+    own = _own_timers(app)
+    if not _open_transactions():
+        return change(own)
+    own.check(name, **arguments)
+    _warn_of_own_client()
+    _after_commit(partial(change, own))
+    return None
 
-        if transactions := open_transactions():
-            own.check(name, **arguments)
-            _warn_of_own_client()
-            change_on_commit(transactions, partial(change, own))
-            return None
-    return change(own)
+
+def _open_transactions() -> list[Any]:
+    if django_settings() is None:
+        return []
+    from uring.integrations.django.commit_hooks import open_transactions
+
+    return open_transactions()
+
+
+def _after_commit(function: Callable[[], object]) -> None:
+    """Call ``function`` when the open Django transactions commit, or now if there are none."""
+    if transactions := _open_transactions():
+        from uring.integrations.django.commit_hooks import change_on_commit
+
+        change_on_commit(transactions, function)
+    else:
+        function()
 
 
 @cache

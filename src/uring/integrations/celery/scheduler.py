@@ -15,6 +15,7 @@ from celery import Celery, beat
 from uring.client.jobs.schedules.external import ExternalSchedules
 from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.django_project import close_old_connections, warn_of_database_entries
+from uring.integrations.celery.entry_problems import EntryProblems
 from uring.integrations.celery.scheduler_thread import Ticker
 from uring.integrations.celery.sender import Sender
 from uring.runtime.threaded import process_loop, run
@@ -34,6 +35,7 @@ class Scheduler(BaseScheduler):
         self._running: tuple[ExternalSchedules, Sender, Ticker] | None = None
         self._schedule_file: str | None = options.get("schedule_filename")
         super().__init__(app, *args, **options)
+        self._problems = EntryProblems(self._configuration, "cannot send the entry")
 
     @property
     def info(self) -> str:
@@ -49,7 +51,7 @@ class Scheduler(BaseScheduler):
         prefix, ttl, client, _ = self._configuration
         create = partial(ExternalSchedules, client._core._context, prefix, ttl)
         schedules = process_loop().call(create)
-        sender = Sender(self, self._send, schedules, prefix, ttl)
+        sender = Sender(self, self._send, schedules, prefix, ttl, self._problems)
         self._running = schedules, sender, Ticker(sender.tick, self._connected())
 
     def _tick(self) -> float:
@@ -63,6 +65,7 @@ class Scheduler(BaseScheduler):
             schedules, sender, ticker = running
             sender.is_stopping = True
             ticker.stop()
+            self._problems.keep_only(())
             run(schedules.close())
 
     def sync(self) -> None:

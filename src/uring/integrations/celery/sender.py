@@ -16,6 +16,7 @@ from uring.client.jobs.schedules.external import ExternalSchedules, Stored
 from uring.integrations.celery import entries
 from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
+from uring.integrations.celery.entry_problems import EntryProblems
 from uring.recipes.due_times import TIME_MAX, Timetable
 from uring.recipes.schedules.state import Attempt, State
 from uring.runtime.threaded import run
@@ -53,7 +54,9 @@ class Sender:
         schedules: ExternalSchedules,
         prefix: str,
         ttl: float,
+        problems: EntryProblems,
     ) -> None:
+        self._problems = problems
         self.is_stopping = self.waits_for_cluster = False
         self._scheduler, self._send_task, self._schedules = scheduler, send, schedules
         self._prefix, self._ttl = prefix, timedelta(seconds=ttl)
@@ -98,6 +101,7 @@ class Sender:
             self._timetables = {
                 name: entries.timetable_of(it) for name, it in self._entries.items()
             }
+            self._problems.keep_only(self._entries)
             self._wait(self._schedules.offer(self._timetables))
 
     # -- when to act -----------------------------------------------------------------------------
@@ -116,6 +120,7 @@ class Sender:
         entries.follow_state(self._entries[name], state)  # also for the case that it is deleted
         current = state.current
         if current is None:
+            self._resolve_unless_failing(name, state)  # another beat may have sent the task
             # The stored time may come from another version of the program.
             is_urgent = is_first_look or state.requested is not None
             return now if is_urgent else from_ms(state.next) - EARLY
@@ -125,6 +130,10 @@ class Sender:
             return now + self._ttl if stored.claim else now
         pause = timedelta(milliseconds=state.pending - current.ended)
         return now + pause + self._has_failed * HANDICAP
+
+    def _resolve_unless_failing(self, name: str, state: State) -> None:
+        if state.current is None and name not in self._backoff:
+            self._problems.resolve(name)
 
     def _is_adopted(self, name: str, state: State) -> bool:
         return state.external and state.timetable == self._timetables[name]
@@ -163,12 +172,14 @@ class Sender:
             now = self._now()
             seconds = default if seconds is None else max(0, seconds)
             wait = timedelta(seconds=min(seconds, (NEVER - now).total_seconds()))
-        except Exception:
+        except Exception as error:
             log.exception("beat: Cannot tell whether %s is due", entry.name)
+            self._problems.report(name, error)
             pause = self._backoff[name] = min(default, 2 * self._backoff.get(name, 0.5))
             self._plans[name] = _Plan(stored, self._now() + timedelta(seconds=pause))
             return False, state
         self._backoff.pop(name, None)
+        self._resolve_unless_failing(name, state)
         if is_due:
             entry.last_run_at = entry.default_now()
         else:
@@ -205,5 +216,6 @@ class Sender:
                 return error, False
             text = "beat: Cannot send %s, and will try again: %s"
             log.error(text, entry.name, error, exc_info=attempt.attempt == 1)
+            self._problems.report(name, failure)
             return error, True
         return None, False

@@ -1,78 +1,127 @@
 """``celery beat -S uring.database``, with a list in place of a broker."""
 
-import logging
+import time
 from datetime import timedelta
 from threading import Event
 from unittest import mock
 
-from celery import Celery
-from django.db import OperationalError
+from django.db import OperationalError, connection
+from django.db.models.sql import Query
+from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
-from django_celery_beat.models import ClockedSchedule, IntervalSchedule, PeriodicTask
+from django.utils.module_loading import import_string
+from django_celery_beat.models import ClockedSchedule, PeriodicTask, PeriodicTasks
 from django_celery_beat.utils import is_database_scheduler
+from kombu.utils import symbol_by_name
 
-from tests.integrations.django.project.support import ThreadsTestCase
+from tests.integrations.django.project.beat_support import (
+    DatabaseBeatTestCase,
+    add_one_off,
+    add_row,
+    create_app,
+    problems,
+    row,
+)
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.clock import JobClock
-from uring.integrations.celery.database import DatabaseScheduler, election, scheduler
-from uring.integrations.celery.database.rows import RowEntry, install
+from uring.integrations.celery.database import DatabaseScheduler, election
+from uring.integrations.celery.database.rows import LastRun, OutdatedEntry, RowEntry, install
 from uring.integrations.django import client
 
-ELECTION = "schedules/beats/election/celery/shop"
 
+class DatabaseBeatTests(DatabaseBeatTestCase):
+    def test_admin_recognizes_the_scheduler(self):
+        self.assertTrue(is_database_scheduler("uring.database"))
 
-def add_row(name, days_ago=3, **fields):
-    """The row is daily, and by default has missed two times."""
-    if "clocked" not in fields:
-        fields["interval"] = IntervalSchedule.objects.get_or_create(every=1, period="days")[0]
-    last = None if days_ago is None else timezone.now() - timedelta(days=days_ago)
-    return PeriodicTask.objects.create(name=name, task=name, last_run_at=last, **fields)
+    def test_short_name_is_the_class_after_its_module_is_imported(self):
+        self.assertIs(symbol_by_name("uring.database:DatabaseScheduler"), DatabaseScheduler)
+        self.assertIs(import_string("uring.database.DatabaseScheduler"), DatabaseScheduler)
+        self.assertIs(symbol_by_name("uring.database"), DatabaseScheduler)
+        self.assertIs(__import__("uring.database").database.DatabaseScheduler, DatabaseScheduler)
 
+    def test_task_that_is_disabled_and_enabled_is_not_sent_out_of_turn(self):
+        def disable(name):
+            PeriodicTask.objects.filter(name=name).update(enabled=False, last_run_at=None)
 
-def row(name):
-    return PeriodicTask.objects.get(name=name)
+        names = ["after the send", "during the send"]
+        for name in names:
+            add_row(name)
+        PeriodicTask.objects.update(date_changed=timezone.now() - timedelta(days=30))
+        self.start(lambda name: name == "during the send" and disable(name))
+        self.names()
+        disable("after the send")
+        PeriodicTask.objects.update(enabled=True)
+        PeriodicTasks.update_changed()
+        self.assertEqual(sorted(self.names()), names)
 
+    def test_one_off_task_is_disabled_by_a_save_with_update_fields(self):
+        entry = RowEntry(add_one_off("a"), create_app())
+        entry.model.enabled = False
+        entry.model.save(update_fields=["enabled"])
+        entry.save_disabled()
+        self.assertFalse(row("a").enabled)
 
-def create_app(**settings):
-    app = Celery("shop", broker="memory://", set_as_current=False, fixups=())
-    app.conf.update(result_expires=None, beat_max_loop_interval=0.05, **settings)
-    return app
+    def test_late_record_does_not_use_up_a_one_off_task_that_has_finished(self):
+        late = RowEntry(add_one_off("a"), create_app())
+        PeriodicTask.objects.update(enabled=False)
+        late.save_run(LastRun(timezone.now(), 1))
+        self.assertEqual(row("a").total_run_count, 0)
 
+    def test_load_builds_no_query_for_each_row(self):
+        def count_queries():
+            beat = DatabaseScheduler(create_app())
+            with (
+                mock.patch.object(Query, "clone", autospec=True, side_effect=Query.clone) as clone,
+                CaptureQueriesContext(connection) as queries,
+            ):
+                beat.all_as_schedule()
+            return len(queries), clone.call_count
 
-class DatabaseBeatTests(ThreadsTestCase):
-    def setUp(self):
-        super().setUp()
-        self.sent = []
-        for module in (election, scheduler):
-            self.enterContext(mock.patch.object(module, "RETRY_SECONDS", 0.05))
-        self.enterContext(mock.patch.object(logging.getLogger("celery.beat"), "disabled", True))
+        add_row("first")
+        expected = count_queries()
+        for number in range(10):
+            add_row(str(number))
+        self.assertEqual(count_queries(), expected)
 
-    def start(self, on_send=lambda name: None, **settings):
-        """Return a beat that has joined the election."""
+    def test_load_that_takes_longer_than_the_ttl_leads_to_tasks(self):
+        def load_slowly(beat):
+            time.sleep(1.2)
+            return original(beat)
 
-        def send_task(name, *arguments, task_id, **options):
-            self.sent.append((name, task_id))
-            on_send(name)
+        def supervise():
+            beat.tick()
+            return len(self.sent) == 2
 
-        app, before = create_app(**settings), self.candidates()
-        app.send_task = send_task
+        original = DatabaseScheduler.all_as_schedule
+        add_row("a")
+        with mock.patch.object(DatabaseScheduler, "all_as_schedule", load_slowly):
+            beat = self.start(uring_ttl=1)
+            add_row("b")
+            wait_until(supervise)
+
+    def test_refused_task_is_tried_once_and_reported_until_its_row_is_edited(self):
+        app = create_app(task_create_missing_queues=False)
+        app.send_task = mock.Mock(wraps=app.send_task)
+        add_row("a", queue="mial")
         beat = DatabaseScheduler(app)
         self.addCleanup(beat.close)
         beat.tick()
-        wait_until(lambda: self.candidates() - before)
-        return beat
+        self.names()
+        self.names()
+        self.assertEqual([each.args[0] for each in app.send_task.call_args_list].count("a"), 1)
+        self.assertIn("'a': SchedulingError", problems())
+        row("a").save()
+        wait_until(client.health)
 
-    def candidates(self):
-        return {each.key for each in client.keys(ELECTION)}
-
-    def names(self):
-        """Return the tasks that were sent, after the active beat has looked at all rows."""
-        marker = add_row(f"marker {PeriodicTask.objects.count()}").name
-        wait_until(lambda: row(marker).total_run_count)
-        return [name for name, _ in self.sent if not name.startswith("marker")]
-
-    def test_admin_recognizes_the_scheduler(self):
-        self.assertTrue(is_database_scheduler("uring.database"))
+    def test_beat_that_cannot_become_active_says_so(self):
+        beat = DatabaseScheduler(create_app())
+        self.addCleanup(beat.close)
+        with mock.patch.object(PeriodicTasks, "last_change", side_effect=OperationalError("gone")):
+            beat.tick()
+            wait_until(lambda: "cannot become active: OperationalError: gone" in problems())
+            wait_until(lambda: list(client.keys("problems/")))
+        with mock.patch.object(election, "RECOVERY_SECONDS", 0):
+            wait_until(lambda: beat.tick() and client.health())
 
     def test_each_due_row_is_sent_once_by_two_beats(self):
         add_row("due"), add_row("not due", 0), add_row("disabled", enabled=False)
@@ -98,16 +147,24 @@ class DatabaseBeatTests(ThreadsTestCase):
         add_row("bad", headers="[]"), add_row("good")
         self.start()
         self.assertEqual(self.names(), ["good"])
+        self.assertIn("'bad'", problems())
 
-    def test_standby_writes_nothing_until_it_takes_over(self):
+    def test_invalid_entry_of_beat_schedule_is_reported(self):
+        self.start(beat_schedule={"bad": {"task": "bad"}})
+        self.assertIn("beat_schedule entry 'bad'", problems())
+
+    def test_standby_writes_beat_schedule_when_it_starts_and_not_when_it_takes_over(self):
+        entries = {name: {"task": name, "schedule": 3600} for name in ("deleted", "edited")}
         first = self.start()
-        self.start(beat_schedule={"new": {"task": "new", "schedule": 3600}})
-        self.names()
-        self.assertFalse(PeriodicTask.objects.filter(name="new"))
+        self.start(beat_schedule=entries)
+        row("deleted").delete()
+        PeriodicTask.objects.filter(name="edited").update(args="[1]")
         first.close()
-        wait_until(lambda: PeriodicTask.objects.filter(name="new").exists())
+        self.names()
+        self.assertFalse(PeriodicTask.objects.filter(name="deleted"))
+        self.assertEqual(row("edited").args, "[1]")
 
-    def test_failover_does_not_postpone_an_entry_that_has_never_run(self):
+    def test_restart_does_not_postpone_an_entry_that_has_never_run(self):
         beat, fields = DatabaseScheduler(create_app()), {"task": "a", "schedule": 3600}
         install(beat, "a", fields)
         created = row("a").date_changed
@@ -131,16 +188,13 @@ class DatabaseBeatTests(ThreadsTestCase):
         self.assertEqual(len({each for each in self.sent if each[0] == "a"}), 1)
 
     def test_task_that_cannot_be_recorded_is_not_sent_again_by_the_next_beat(self):
-        def record_run(entry, at):
-            if entry.app is first.app:
-                raise OperationalError
-            return original(entry, at)
-
-        original, first = RowEntry.record_run, self.start()
+        first = self.start()
         self.start()
-        with mock.patch.object(RowEntry, "record_run", record_run):
+        with mock.patch.object(RowEntry, "save_run", side_effect=OperationalError):
             add_row("a")
-            wait_until(lambda: row("a").total_run_count)
+            wait_until(lambda: self.sent)
+            first.close()
+        wait_until(lambda: row("a").total_run_count)
         self.assertEqual(self.names(), ["a"])
 
     def test_stale_save_of_a_row_causes_no_duplicate(self):
@@ -170,6 +224,7 @@ class DatabaseBeatTests(ThreadsTestCase):
         wait_until(lambda: self.sent)
         self.in_thread(lambda: wait_until(lambda: first.tick() and resume.is_set()))
         recorded = wait_until(lambda: row("a").total_run_count and row("a"))
+        wait_until(lambda: "hangs" in problems())
         resume.set()
         wait_until(lambda: len(self.candidates()) == 2)
         self.assertEqual(self.sent, [self.sent[0]] * 2)
@@ -183,6 +238,7 @@ class DatabaseBeatTests(ThreadsTestCase):
         row("b").delete()
         for entry in entries:
             entry.is_due()
+            self.assertRaises(OutdatedEntry, entry.save_disabled)
         rows = PeriodicTask.objects.values_list("name", "enabled", "expires")
         self.assertEqual(list(rows), [("a", True, None)])
 

@@ -3,14 +3,16 @@
 import os
 from contextlib import suppress
 
+from celery import Celery
 from django.db import connection, transaction
-from django.test import override_settings
+from django.test import TestCase, override_settings
 
 from tests.integrations.celery.support import World
 from tests.integrations.django.project.support import ThreadsTestCase
 from tests.support.waiting import wait_until
 from uring.integrations.celery import Scheduler, cancel_later, delayed_tasks, send_later
 from uring.integrations.django import backlog, client
+from uring.integrations.django.testing import UringMixin
 
 
 def waiting(timers="celery.shop.delayed-tasks"):
@@ -68,3 +70,35 @@ class DelayedTests(ThreadsTestCase):
                 beat.close()
                 client.close()
         self.assertEqual([(each.task, each.id) for each in world.sent], [("remind", task_id)])
+
+
+def eager_task(calls):
+    app = Celery("shop", broker="memory://", set_as_current=False, fixups=())
+    app.conf.task_always_eager = True
+
+    @app.task(name="remind", shared=False)
+    def remind(again):
+        calls.append(connection.in_atomic_block)
+        if again:
+            send_later(remind.s(False), name="again", after=60)
+
+    return remind
+
+
+class EagerTests(UringMixin, TestCase):
+    def test_advance_runs_tasks_in_the_transaction_of_the_test(self):
+        calls = []
+        send_later(eager_task(calls).s(True), name="a", after=60)
+        self.advance(60)
+        self.assertEqual(calls, [True])
+        self.advance(60)
+        self.assertEqual(calls, [True, True])
+
+
+class EagerWithoutNodeTests(TestCase):
+    def test_task_runs_at_the_commit(self):
+        calls = []
+        with self.captureOnCommitCallbacks(execute=True):
+            send_later(eager_task(calls).s(False), name="a", after=60)
+            self.assertEqual(calls, [])
+        self.assertEqual(len(calls), 1)

@@ -13,9 +13,11 @@ from threading import Event, Thread
 from uring.client.errors import is_transient
 from uring.client.jobs.clock import JobClock
 from uring.client.jobs.error_text import describe_error
+from uring.client.problems import Problem
 from uring.client.sync import Leadership
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration
+from uring.integrations.celery.entry_problems import subject
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.runtime.threaded import process_loop, run
@@ -24,6 +26,8 @@ HEARTBEAT_SECONDS = 5
 CHECK_SECONDS = 0.5
 """How often the main thread checks whether the active beat is hanging."""
 RETRY_SECONDS = 1.0
+RECOVERY_SECONDS = 3.0
+"""A beat has recovered after this long without a failure.  It may fail only once it is elected."""
 
 log = logging.getLogger("celery.beat")
 
@@ -56,12 +60,13 @@ class Term:
         with suppress(UringError, CancelledError):  # the next heartbeat does it too
             self._heartbeat.trigger()
 
-    def continues(self) -> bool:
-        """Return whether this beat is still active.
+    def note_progress(self, expected_seconds: float = 0) -> None:
+        """Begin a step.  The beat hangs if the step takes ``uring_ttl`` longer than expected."""
+        self._progress_at = time.monotonic() + expected_seconds
 
-        If the beat stops calling this method, it is assumed to have hung.
-        """
-        self._progress_at = time.monotonic()
+    def continues(self) -> bool:
+        """Return whether this beat is still active."""
+        self.note_progress()
         _check_clock(self._clock)
         return self._leadership.is_held
 
@@ -96,6 +101,10 @@ class Candidate:
         self._following = process_loop().call(lambda: context.runtime.start(clock.follow()))
         self._term: Term | None = None
         self._fatal: BaseException | None = None
+        self._failure = Problem(context, subject(configuration))
+        self._failed_at = -math.inf
+        self._stall = Problem(context, subject(configuration))
+        self._preparing_since = math.inf
         self._stopped = Event()
         self._thread = Thread(target=self._campaign, name="uring-beat", daemon=True)
         self._thread.start()
@@ -113,7 +122,15 @@ class Candidate:
             # Celery's signal handler uses the client, so it must not interrupt a call of it.
             Thread(target=term.end, daemon=True).start()
             while self._term is term:
+                self._stall.report("has resigned, because the database, the broker or a task hangs")
                 time.sleep(CHECK_SECONDS)
+        now = time.monotonic()
+        if now > self._preparing_since + self._configuration.ttl:
+            self._stall.report("cannot become active: it is waiting for the database or the broker")
+        else:
+            self._stall.resolve()
+        if now > self._failed_at + RECOVERY_SECONDS and now < self._preparing_since:
+            self._failure.resolve()
         return CHECK_SECONDS
 
     def stop(self) -> None:
@@ -122,6 +139,8 @@ class Candidate:
         self._election.stop()
         process_loop().call(self._following.cancel)
         self._thread.join(STOP_SECONDS)
+        self._failure.resolve()
+        self._stall.resolve()
 
     def _campaign(self) -> None:
         reported = None
@@ -129,7 +148,7 @@ class Candidate:
             try:
                 run(self._clock.compare(self._configuration.ttl))
                 _check_clock(self._clock)
-                self._prepare()
+                self._prepare_supervised()
                 self._election.run(self._lead)
             except BaseException as error:
                 is_refused = isinstance(error, UringError) and not is_transient(error)
@@ -141,7 +160,16 @@ class Candidate:
                     "beat: Cannot become active, will retry: %s", text, exc_info=text != reported
                 )
                 reported = text
+                self._failed_at = time.monotonic()
+                self._failure.report(f"cannot become active: {text}")
                 self._stopped.wait(RETRY_SECONDS)
+
+    def _prepare_supervised(self) -> None:
+        self._preparing_since = time.monotonic()
+        try:
+            self._prepare()
+        finally:
+            self._preparing_since = math.inf
 
     def _lead(self, leadership: Leadership) -> None:
         log.info("beat: This beat is now active")

@@ -1,38 +1,56 @@
-"""Updates django-celery-beat's rows in ways that are safe even if another beat has taken over."""
+"""Updates django-celery-beat's rows, without waiting for locks or undoing others' changes."""
 
 from __future__ import annotations
 
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
 from typing import Any, Self
 
 from celery import Celery
 from django.db import connections, router, transaction
+from django.utils import timezone
 from django_celery_beat.schedulers import ModelEntry
 
 from uring.integrations.celery.configuration import read_ttl
+from uring.recipes.stored_json import Stored
+
+LOCK_WAIT_MS = 20
+"""How long a write waits for another transaction.  Beat sends nothing meanwhile."""
 
 _TASK_IDS = uuid.UUID("9b1d7c0e-52a4-4f3b-8e67-d0c4a5f1b283")
+_STATE_FIELDS = ("enabled", "last_run_at", "total_run_count", "date_changed")
+
+
+class OutdatedEntry(Exception):
+    """The entry's row was changed or deleted after it was read."""
+
+
+class LastRun(Stored, frozen=True):
+    """A row's ``last_run_at`` and ``total_run_count`` after its task was sent."""
+
+    at: datetime
+    count: int
 
 
 class RowEntry(ModelEntry):
-    """A beat entry that updates its database row only if the row is unchanged since it was read."""
+    """A beat entry that can tell whether its row has changed, and writes only when asked to."""
 
     def __init__(self, model: Any, app: Celery[Any] | None = None) -> None:
-        self._row = _primary(type(model)).filter(
-            pk=model.pk,
-            enabled=True,
-            last_run_at=model.last_run_at,  # before the base class replaces None
-            total_run_count=model.total_run_count,
-        )
-        self._unchanged_row = self._row.filter(date_changed=model.date_changed)
+        # This comes first, because the base class replaces a last_run_at of None.
+        self._stored = {name: getattr(model, name) for name in _STATE_FIELDS}
         self._has_run = model.last_run_at is not None
-        # The base class disables a row by saving all its fields, which would undo the changes of
+        self.unsaved_fields: set[str] = set()
+        """Not empty if django-celery-beat has disabled the entry, but its row is still enabled."""
+        # The base class disables a row with save(), which would wait for locks, undo the changes of
         # others, and bring back a deleted row.
-        model.save = lambda: self._save_disabled(model)
+        model.save = self._defer_save
         super().__init__(model, app)
+
+    @property
+    def changed_at(self) -> object:
+        return self._stored["date_changed"]
 
     def task_id(self, prefix: str) -> str:
         """Return the ID of the entry's next task.  Every beat computes the same ID."""
@@ -41,38 +59,63 @@ class RowEntry(ModelEntry):
         run = f"{prefix}{model.pk}/{model.total_run_count}/{since and since.timestamp()}"
         return str(uuid.uuid5(_TASK_IDS, run))
 
-    def is_current(self) -> bool:
-        return bool(self._unchanged_row.exists())
+    def check_current(self) -> None:
+        if not self._row().filter(**self._stored).exists():
+            raise OutdatedEntry
 
-    def record_run(self, at: datetime) -> Self:
-        """Record that the task was sent, and return the entry for the next run.
+    def after(self, run: LastRun) -> Self:
+        """Return the entry for the run that follows ``run``.  The row is not updated."""
+        self.model.last_run_at = run.at
+        self.model.total_run_count = run.count
+        following = type(self)(self.model, self.app)
+        following._stored = self._stored
+        return following
 
-        The update is a single SQL statement, so that a paused beat holds no database lock.
-        """
-        model = self.model
-        self._row.update(last_run_at=at, total_run_count=model.total_run_count + 1)
-        model.last_run_at, model.total_run_count = at, model.total_run_count + 1
-        return type(self)(model, self.app)
+    def save_run(self, run: LastRun) -> None:
+        self._stored.update(save_run(self.app, type(self.model), self.model.pk, run))
 
-    def _save_disabled(self, model: Any) -> None:
-        with _transaction(self.app, self._row.db):
-            if list(self._unchanged_row.select_for_update().values_list("pk")):
-                fields = ["enabled", "last_run_at", "total_run_count", "date_changed"]
-                type(model).save(model, update_fields=fields)
+    def save_disabled(self) -> None:
+        with _transaction(self.app, self._row()):
+            self.check_current()
+            # Announcing the change would only make this beat reload all rows, and would wait for
+            # every open transaction that has saved any periodic task.
+            self.model.no_changes = True
+            type(self.model).save(self.model, update_fields=self.unsaved_fields)
+        self.unsaved_fields = set()
+
+    def _defer_save(self, *args: Any, update_fields: Iterable[str] | None = None, **_: Any) -> None:
+        self.unsaved_fields.update(_STATE_FIELDS, update_fields or ())
+
+    def _row(self) -> Any:
+        return _primary(type(self.model)).filter(pk=self.model.pk)
+
+
+def save_run(app: Celery[Any], model: Any, pk: object, run: LastRun) -> dict[str, Any]:
+    """Record ``run`` in a row, unless another beat has done so.  Return the new field values."""
+    # As in django-celery-beat's scheduler, a run counts as a change.  Disabling a task clears its
+    # last_run_at, and date_changed then decides when it is due.
+    values = {"last_run_at": run.at, "total_run_count": run.count, "date_changed": timezone.now()}
+    row = _primary(model).filter(pk=pk)
+    with _transaction(app, row):
+        # The count of a one-off task starts over when the task is disabled.
+        behind = row.filter(total_run_count__lt=run.count).exclude(one_off=True, enabled=False)
+        behind.update(**values)
+    return values
 
 
 def install(scheduler: Any, name: str, fields: Mapping[str, Any]) -> None:
     """Create or update the database row for an entry in ``beat_schedule``.
 
     The row is not saved if it is already up to date.  An entry that has never run measures its
-    interval from ``date_changed``, so saving it on every failover would postpone its first task.
+    interval from ``date_changed``, so saving it on every start would postpone its first task.
     """
     row = _primary(scheduler.Model).filter(name=name)
 
     def read() -> dict[str, Any]:
         return {**(row.values().first() or {}), "date_changed": None}
 
-    with _transaction(scheduler.app, row.db):
+    with _transaction(scheduler.app, row):
+        _lock(_primary(scheduler.Changes))
         before = read()
         scheduler.Entry.from_entry(name, app=scheduler.app, **fields)
         transaction.set_rollback(read() == before, row.db)
@@ -84,11 +127,40 @@ def _primary(model: Any) -> Any:
 
 
 @contextmanager
-def _transaction(app: Celery[Any], using: str) -> Iterator[None]:
-    """If this beat is paused, PostgreSQL releases its locks by the time that another takes over."""
-    with transaction.atomic(using):
-        if connections[using].vendor == "postgresql":
-            with connections[using].cursor() as cursor:
-                limit = round(read_ttl(app) * 1000)
-                cursor.execute(f"SET LOCAL idle_in_transaction_session_timeout = {limit}")
+def _transaction(app: Celery[Any], rows: Any) -> Iterator[None]:
+    """Lock ``rows`` in a transaction.  Raise a database error instead of waiting for a lock."""
+    connection = connections[rows.db]
+    with _short_busy_timeout(connection), transaction.atomic(rows.db):
+        if connection.vendor == "postgresql":
+            # If this beat is paused, its locks are released by the time that another takes over.
+            idle_ms = round(read_ttl(app) * 1000)
+            with connection.cursor() as cursor:
+                cursor.execute(
+                    "SELECT set_config('idle_in_transaction_session_timeout', %s, true),"
+                    " set_config('lock_timeout', %s, true)",
+                    [str(idle_ms), str(LOCK_WAIT_MS)],
+                )
+        _lock(rows)
         yield
+
+
+def _lock(rows: Any) -> None:
+    features = connections[rows.db].features
+    if features.has_select_for_update:
+        list(rows.select_for_update(nowait=features.has_select_for_update_nowait).values("pk"))
+
+
+@contextmanager
+def _short_busy_timeout(connection: Any) -> Iterator[None]:
+    """SQLite has one lock for all writers, and one timeout for the whole connection."""
+    if connection.vendor != "sqlite":
+        yield
+        return
+    with connection.cursor() as cursor:
+        (previous,) = cursor.execute("PRAGMA busy_timeout").fetchone()
+        cursor.execute(f"PRAGMA busy_timeout = {LOCK_WAIT_MS}")
+    try:
+        yield
+    finally:
+        with connection.cursor() as cursor:
+            cursor.execute(f"PRAGMA busy_timeout = {previous}")

@@ -7,31 +7,31 @@ replaced, because the original advances an entry before sending its task, and ig
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections.abc import Mapping
-from contextlib import suppress
-from datetime import datetime
-from typing import Any
+from typing import Any, cast
 
-import msgspec
 from celery import Celery
 from django import db
 from django_celery_beat import schedulers
 
-from uring.errors import UringError
 from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.database.election import RETRY_SECONDS, Candidate, Term
-from uring.integrations.celery.database.rows import RowEntry, install
-from uring.recipes.celery_names import ACTIVE_BEAT, SENT
-from uring.recipes.stored_json import decode
+from uring.integrations.celery.database.installer import Installer
+from uring.integrations.celery.database.recorder import Recorder
+from uring.integrations.celery.database.rows import OutdatedEntry, RowEntry
+from uring.integrations.celery.entry_problems import EntryProblems
+from uring.recipes.celery_names import ACTIVE_BEAT
 
 CONNECTION_SECONDS = 5.0
 """The minimum time to keep a database connection open, because reconnecting delays tasks."""
-INSTALL_SECONDS = 0.5
 RELOAD_SECONDS = 0.05
 """How long to wait before rereading a row that has changed, so that a replica can catch up."""
-REMEMBERED_MAX = 1000
+FRESH_SECONDS = 1.0
+"""A beat that is elected this soon after loading the rows does not load them again."""
+BACKOFF_MAX_SECONDS = 30.0
 _OUTAGES = (db.OperationalError, db.InterfaceError)
 
 log = logging.getLogger("celery.beat")
@@ -45,12 +45,21 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
 
     def __init__(self, app: Celery[Any], *args: Any, **options: Any) -> None:
         self._candidate: Candidate | None = None
-        self._term: Term | None = None
+        self._is_set_up = False
         self._is_stale = False
-        self._to_install: dict[str, Any] = {}
-        self._sent: dict[str, datetime] = {}
-        """The latest tasks by ID.  Their rows may lack them, or lose them by a stale ``save()``."""
-        super().__init__(app, *args, **{**options, "lazy": True})  # a standby writes nothing
+        self._loaded: dict[str, RowEntry] | None = None
+        self._loaded_at = -math.inf
+        self._load_seconds = 0.0
+        self._invalid_rows: dict[str, Exception] = {}
+        """The errors of the rows that the last load skipped, by name."""
+        self._backoff: dict[str, float] = {}
+        """The last delay before a retry, for the entries whose send has failed."""
+        self._refused: dict[str, object] = {}
+        """The ``date_changed`` of refused tasks, which are reported until their rows change."""
+        super().__init__(app, *args, **{**options, "lazy": True})  # _prepare sets up the schedule
+        self._installer = Installer(self, self._configuration)
+        self._recorder = Recorder(app, self.Model, self._configuration)
+        self._problems = EntryProblems(self._configuration, "cannot send the periodic task")
 
     @property
     def info(self) -> str:
@@ -66,36 +75,27 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
     def _stop(self) -> None:
         if self._candidate is not None:
             self._candidate.stop()
+        self._installer.stop()
 
     # -- the rows --------------------------------------------------------------------------------
 
     def update_from_dict(self, mapping: Mapping[str, Any]) -> None:
-        self._to_install.update(mapping)
-
-    def _install_some(self, term: Term) -> None:
-        """A long ``beat_schedule`` must not delay the first tasks after a failover."""
-        deadline = time.monotonic() + INSTALL_SECONDS
-        while self._to_install and time.monotonic() < deadline and term.continues():
-            name = next(iter(self._to_install))
-            try:
-                install(self, name, self._to_install.pop(name))
-            except _OUTAGES:
-                raise
-            except Exception:
-                log.exception("beat: Cannot add %s to the database", name)
+        self._installer.install(mapping)
 
     def all_as_schedule(self) -> dict[str, RowEntry]:
         """Return the enabled entries by name, logging and skipping any invalid rows."""
+        # django-celery-beat 2.8.0 lacks this method.
+        enabled_models = getattr(self, "enabled_models", self.Model.objects.enabled)
         entries = {}
-        for model in self.enabled_models():
-            if self._term is not None and not self._term.continues():
-                break
+        self._invalid_rows = {}
+        for model in enabled_models():
             try:
                 entries[model.name] = self.Entry(model, app=self.app)
             except _OUTAGES:
                 raise
-            except Exception:
+            except Exception as error:
                 log.exception("beat: Cannot use the entry %s", model.name)
+                self._invalid_rows[model.name] = error
         return entries
 
     def schedule_changed(self) -> bool:
@@ -103,95 +103,157 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
 
         Unlike the base class, this method lets database errors propagate.
         """
-        last, self._last_timestamp = self._last_timestamp, self.Changes.last_change()  # type: ignore[has-type]
-        is_stale, self._is_stale = self._is_stale, False
+        last = self._last_timestamp  # type: ignore[has-type]
+        self._last_timestamp = self.Changes.last_change()
+        is_stale = self._is_stale
+        self._is_stale = False
         return is_stale or last != self._last_timestamp
 
-    # -- the active beat -------------------------------------------------------------------------
+    def _load(self) -> dict[str, RowEntry]:
+        """Return the entries, which are reloaded if necessary."""
+        began = time.monotonic()
+        try:
+            entries = cast(dict[str, RowEntry], self.schedule)
+        except Exception:
+            self._is_stale = True
+            raise
+        if entries is not self._loaded:
+            self._loaded = entries
+            self._loaded_at = time.monotonic()
+            self._load_seconds = self._loaded_at - began
+        return entries
 
     def _prepare(self) -> None:
-        """Raise unless this beat can reach the broker and the database."""
+        """Raise unless this beat can reach the database and the broker.
+
+        Like django-celery-beat's scheduler, a beat writes ``beat_schedule`` once, when it starts.
+        At a later election, that would undo everything that was edited or deleted since then.
+        """
+        self.app.set_current()  # for this thread
         try:
+            last_change = self.Changes.last_change()
+            if not self._is_set_up:
+                self._last_timestamp = last_change
+                self._load()
+                self.setup_schedule()
+                self._is_set_up = True
             self._connect()
-            self.Changes.last_change()
         except Exception:
             self._disconnect()
             raise
         finally:
             db.connections.close_all()
 
+    # -- the active beat -------------------------------------------------------------------------
+
     def _work(self, term: Term) -> None:
         self.app.set_current()  # for this thread
-        self._term, self._is_stale = term, True
+        if time.monotonic() > self._loaded_at + FRESH_SECONDS:
+            self._is_stale = True
         try:
-            stored = self._configuration.client.get(SENT + self._configuration.prefix)
-            self._sent |= decode(dict[str, datetime], stored or "") or {}
-            self.setup_schedule()
+            self._recorder.take_over()
             self._send_due_tasks(term)
         finally:
-            self._term = None
+            self._backoff.clear()
+            self._problems.keep_only(())
+            self._recorder.problems.keep_only(())
             self._disconnect()
             db.connections.close_all()
 
     def _send_due_tasks(self, term: Term) -> None:
-        entries, next_checks, close_at = None, dict[str, float](), 0.0
+        entries = None
+        next_checks: dict[str, float] = {}
+        close_at = 0.0
         while term.continues():
             if time.monotonic() > close_at:
-                db.close_old_connections()
-                db.reset_queries()
+                self._close_connections()
                 close_at = time.monotonic() + CONNECTION_SECONDS
-            self._install_some(term)
-            if (loaded := self.schedule) is not entries:
-                entries, next_checks = loaded, dict.fromkeys(loaded, 0.0)
+            term.note_progress(expected_seconds=2 * self._load_seconds)  # a slow load is no hang
+            if (loaded := self._load()) is not entries:
+                entries = loaded
+                next_checks = dict.fromkeys(loaded, 0.0)
+                self._review(term, loaded)
             now = time.time()
             for name in [name for name, at in next_checks.items() if at <= now]:
-                if term.continues():
-                    next_checks[name] = time.time() + self._send_if_due(term, loaded, name)
+                next_checks[name] = time.time() + self._attend(term, loaded, name)
             wait = min(next_checks.values(), default=now + self.max_interval) - time.time()
-            term.sleep(0 if self._to_install else max(0, min(wait, self.max_interval)))
+            term.sleep(max(0, min(wait, self.max_interval)))
 
-    def _send_if_due(self, term: Term, entries: dict[str, Any], name: str) -> float:
-        """Return the seconds until the entry must be asked again."""
-        entry: RowEntry = entries[name]
+    def _close_connections(self) -> None:
+        if self._recorder.problems:  # after a failover, a connection may lead to a replica
+            db.connections.close_all()
+        db.close_old_connections()
+        db.reset_queries()
+
+    def _review(self, term: Term, entries: dict[str, RowEntry]) -> None:
+        """Deal with the rows that a load has left out."""
+        term.note_progress()
+        self._recorder.catch_up_others(entries.values())
+        self._backoff = {name: delay for name, delay in self._backoff.items() if name in entries}
+        self._refused = {name: at for name, at in self._refused.items() if name in entries}
+        self._problems.keep_only(entries.keys() | self._invalid_rows.keys())
+        for name, error in self._invalid_rows.items():
+            self._problems.report(name, error)
+
+    def _attend(self, term: Term, entries: dict[str, RowEntry], name: str) -> float:
+        """Send an entry if it is due, and update its row.  Return the seconds until its turn."""
+        term.note_progress()
+        entries[name] = self._recorder.catch_up(entries[name])
+        try:
+            wait = self._send_if_due(term, entries, name)
+            if entries[name].unsaved_fields:
+                self._recorder.disable(entries[name])
+        except OutdatedEntry:  # for example, the previous beat has recorded a task late
+            self._is_stale = True
+            return RELOAD_SECONDS
+        return min(wait, self.max_interval) if self._recorder.is_behind(entries[name]) else wait
+
+    def _send_if_due(self, term: Term, entries: dict[str, RowEntry], name: str) -> float:
+        entry = entries[name]
         try:
             is_due, seconds = self.is_due(entry)
         except _OUTAGES:
             raise
-        except Exception:
+        except Exception as error:
             log.exception("beat: Cannot tell whether %s is due", name)
-            is_due, seconds = False, None
+            self._problems.report(name, error)
+            return self.max_interval
         wait: float = self.max_interval if seconds is None else seconds
-        if not is_due:
-            return wait
+        if is_due:
+            return self._send_due(term, entries, name, wait)
+        if self._refused.get(name) != entry.changed_at:
+            self._problems.resolve(name)
+        return wait
+
+    def _send_due(self, term: Term, entries: dict[str, RowEntry], name: str, wait: float) -> float:
+        """Send a task and record it.  Return ``wait``, unless the entry needs an earlier turn."""
+        entry = entries[name]
         task_id = entry.options["task_id"] = entry.task_id(self._configuration.prefix)
         now = entry._default_now()
         self._connect()
-        if not entry.is_current():  # the previous beat may have recorded this task late
-            self._is_stale = True
-            return RELOAD_SECONDS
-        if task_id in self._sent:
-            wait = 0
-        elif not (term.continues() and self._try_to_send(entry)):
-            return RETRY_SECONDS
-        entries[name] = self._record(entry, task_id, now)
+        entry.check_current()
+        if self._recorder.was_sent(task_id):
+            entries[name] = self._recorder.record(entry, task_id, now)
+            return 0
+        if not term.continues():
+            return wait
+        error = self._try_to_send(entry)
+        if error is not None and not is_refusal(error):
+            delay = min(BACKOFF_MAX_SECONDS, 2 * self._backoff.get(name, 0) or RETRY_SECONDS)
+            self._backoff[name] = delay
+            return min(delay, max(wait, RETRY_SECONDS))
+        self._backoff.pop(name, None)
+        entries[name] = self._recorder.record(entry, task_id, now)
+        if error is not None:
+            self._refused[name] = entries[name].changed_at
         return 0 if entry.model.one_off else wait  # its next is_due() disables a one-off task
 
-    def _try_to_send(self, entry: RowEntry) -> bool:
-        """Return False if the task must be sent again.  Celery logs the error."""
+    def _try_to_send(self, entry: RowEntry) -> Exception | None:
+        """Return the error, which Celery has logged, if the send fails."""
         try:
             self._send(entry)
         except Exception as error:
-            return is_refusal(error)
-        return True
-
-    def _record(self, entry: RowEntry, task_id: str, now: datetime) -> RowEntry:
-        sent_at = self._sent.setdefault(task_id, now)
-        while len(self._sent) > REMEMBERED_MAX:
-            del self._sent[next(iter(self._sent))]
-        try:
-            return entry.record_run(sent_at)
-        except Exception:
-            with suppress(UringError):  # then the next beat sends a duplicate
-                prefix, _, client, _ = self._configuration
-                client.put(SENT + prefix, msgspec.json.encode(self._sent).decode())
-            raise
+            self._problems.report(entry.name, error)
+            return error
+        self._problems.resolve(entry.name)
+        return None

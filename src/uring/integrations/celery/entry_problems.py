@@ -1,0 +1,48 @@
+"""Reports the entries for which a beat makes no progress."""
+
+from __future__ import annotations
+
+from collections.abc import Container
+
+from uring.client.jobs.error_text import describe_error
+from uring.client.problems import Problem
+from uring.integrations.celery.configuration import Configuration
+
+
+def subject(configuration: Configuration) -> str:
+    return f"Celery beat for {configuration.prefix!r}"
+
+
+class EntryProblems:
+    """One problem for any number of entries, because thousands can fail for the same reason.
+
+    :param failure: What beat fails to do with an entry, such as "cannot send the periodic task".
+    """
+
+    def __init__(self, configuration: Configuration, failure: str, grace: float = 0.0) -> None:
+        self._problem = Problem(configuration.client._core._context, subject(configuration), grace)
+        self._failure = failure
+        self._errors: dict[str, str | None] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._errors)
+
+    def report(self, name: str, error: Exception) -> None:
+        self._errors[name] = describe_error(error)
+        self._publish()
+
+    def resolve(self, name: str) -> None:
+        if self._errors.pop(name, None) is not None:
+            self._publish()
+
+    def keep_only(self, names: Container[str]) -> None:
+        self._errors = {name: error for name, error in self._errors.items() if name in names}
+        self._publish()
+
+    def _publish(self) -> None:
+        if not self._errors:
+            self._problem.resolve()
+            return
+        name, error = next(iter(self._errors.items()))
+        others = f" and {len(self._errors) - 1} more" if len(self._errors) > 1 else ""
+        self._problem.report(f"{self._failure} {name!r}{others}: {error}")

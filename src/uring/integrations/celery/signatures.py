@@ -1,0 +1,97 @@
+"""Checks the signature of a delayed task, and converts it to and from a timer's data."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from typing import Any
+
+from celery import Celery, Task
+from celery.canvas import Signature, maybe_signature
+from kombu.utils.json import dumps, loads
+
+from uring.client.errors import InvalidType
+from uring.client.transport import json_text
+
+log = logging.getLogger("uring.celery")
+
+
+def encode(signature: Signature[Any]) -> dict[str, Any]:
+    """Return the data of the timer, in which each task has its ID."""
+    try:
+        copy = signature.app.signature(loads(dumps(signature)))
+    except (TypeError, ValueError) as error:
+        raise InvalidType(
+            f"the arguments and options of a delayed task must be valid for Celery's JSON: {error}"
+        ) from None
+    check_arguments(copy)
+    _warn_of_changed_arguments(signature)
+    task_id = copy.freeze().id
+    return {"id": task_id, "signature": json_text.decode(dumps(copy).encode())}
+
+
+def decode(app: Celery[Any], data: Any) -> Signature[Any]:
+    return app.signature(loads(json_text.encode(data["signature"])))
+
+
+def check_arguments(signature: Signature[Any]) -> None:
+    """Raise TypeError if Celery would refuse the arguments of a task that it sends first."""
+    for each in _tasks(signature, only_first=True):
+        task: Any = signature.app.tasks.get(each["task"])
+        if task is None or not task.typing or not hasattr(task, "__header__"):
+            continue
+        if task.__class__.apply_async is Task.apply_async:  # its own may add arguments
+            task.__header__(*each.args, **each.kwargs)
+
+
+def _tasks(signature: Any, only_first: bool = False) -> Iterator[Any]:
+    """Yield the signatures of the single tasks in a canvas, in any order.
+
+    :param only_first: Skip the tasks that get more arguments, from their canvas or a previous task.
+    """
+    kind = signature["subtask_type"]
+    if not kind:
+        yield signature
+        return
+    if kind not in ("chain", "group", "chord"):
+        return
+    parts = dict(signature.kwargs)
+    members = parts.pop("header" if kind == "chord" else "tasks", ())
+    body = parts.pop("body", None)
+    if only_first and (signature.args or any(parts.values())):
+        return
+    members = [members] if isinstance(members, dict) else list(members)
+    if only_first and kind == "chain":
+        members = members[:1]
+    if body is not None and not only_first:
+        members.append(body)
+    for each in members:
+        yield from _tasks(maybe_signature(each, app=signature.app), only_first)
+
+
+def _warn_of_changed_arguments(signature: Signature[Any]) -> None:
+    app = signature.app
+    for each in _tasks(signature):
+        default = getattr(app.tasks.get(each["task"]), "serializer", app.conf.task_serializer)
+        serializer = each.options.get("serializer") or default or app.conf.task_serializer
+        arguments = [list(each.args), dict(each.kwargs)]
+        if serializer != "json" and not _is_same(arguments, loads(dumps(arguments))):
+            log.warning(
+                "send_later stores arguments as JSON, not with the serializer %r, so %s will get "
+                "other types than it was given, such as lists for tuples and strings for keys",
+                serializer,
+                each["task"],
+            )
+
+
+def _is_same(given: Any, decoded: Any) -> bool:
+    """Compare the types too, because an enum or a named tuple equals its plain counterpart."""
+    if type(given) is not type(decoded):
+        return False
+    if isinstance(given, dict):
+        return _is_same(list(given), list(decoded)) and _is_same(
+            list(given.values()), list(decoded.values())
+        )
+    if isinstance(given, list):
+        return len(given) == len(decoded) and all(map(_is_same, given, decoded))
+    return True
