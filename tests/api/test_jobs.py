@@ -1,6 +1,7 @@
 """The routes of schedules and timers, and the findings and metrics that follow from them."""
 
 import json
+import time
 
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
@@ -18,6 +19,12 @@ from uring.recipes.timers import ClaimInfo, Keys
 
 
 class JobsTestCase(SiteTestCase):
+    async def setUp(self):
+        """Stop the wall clock, which the stored keys and the routes read, at a whole second."""
+        await super().setUp()
+        now = float(int(time.time()))
+        self.patch(time, "time", lambda: now)
+
     async def store(self, keys, lease=0):
         await write(self.engine, *(put(key, value, lease) for key, value in keys.items()))
 
@@ -162,8 +169,7 @@ class TimerTests(JobsTestCase):
         (found,) = await self.read("/timers")
         counts = {"workers": 1, "waiting": 6, "late": 1, "running": 3, "failed": 4, "crashing": 1}
         self.assertEqual({name: found[name] for name in counts}, counts)
-        self.assertGreaterEqual(found["overdue"], 50)
-        self.assertGreaterEqual(found["longest_run"], 100)
+        self.assertEqual((found["overdue"], found["longest_run"]), (50, 100))
         named = {
             each.kind: [line.split("'")[1] for line in each.evidence]
             for each in check_timers([found])

@@ -27,6 +27,7 @@ def crashing_schedule(name, crashes, pause=300):
 
 def timer_keys(set_name, name, due, claim=None, every=None, **fields):
     keys = Keys(set_name)
-    record = Record("id", at(due), at(due), Timetable(None, every, "UTC"), **fields)
+    due_ms = at(due)
+    record = Record("id", due_ms, due_ms, Timetable(None, every, "UTC"), **fields)
     changes = keys.changes(name, None, record, is_running=claim is not None)
     return changes | ({keys.run + name: claim.encode()} if claim else {})

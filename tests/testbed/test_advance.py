@@ -27,7 +27,8 @@ class AdvanceTests(SynchronousTestCase):
 
         trials, lease = self.client.timers("trials"), self.client.grant(600)
         trials.start(expire, retries=2, backoff=(3600, 3600))
-        self.client.schedule("nightly", "0 3 * * *", missed="all").start(nights.append)
+        hour = (datetime.now(UTC).hour + 12) % 24  # which cannot begin during this test
+        self.client.schedule("nightly", f"0 {hour} * * *", missed="all").start(nights.append)
         trials.set("ada", after=timedelta(days=14, minutes=30))
         self.node.advance(days=14)
         self.assertEqual((attempts, len(nights)), ([], 14))

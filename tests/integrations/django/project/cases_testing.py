@@ -50,7 +50,7 @@ class MixinTests(UringMixin, TestCase):
         reminders.set("trial", after=14 * 86400, data="expired")
         self.advance(days=13)
         self.assertEqual((len(effects()), "of the class None" in effects()), (2, True))
-        self.uring_node.advance(days=1)
+        self.uring_node.advance(hours=25)  # the length of a day on which DST ends
         self.assertEqual((len(effects()), "trial expired" in effects()), (4, True))
 
     def test_readme_reminds_of_an_order_after_an_hour(self):
