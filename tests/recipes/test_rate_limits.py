@@ -20,7 +20,7 @@ ERROR = 1e-6
 seconds = st.integers(0, 400).map(lambda quarters: quarters / 4)
 intervals = st.sampled_from([1 / 64, 0.25, 1.0, 8.0, 4096.0])
 times = seconds.map(lambda each: NOW - 50 + each)
-states = st.builds(State, st.just(NOW), times, times, times, intervals)
+states = st.builds(State, st.just(NOW), times, times, times, intervals, has_horizon=st.just(True))
 calls = st.builds(
     lambda cost, spare, interval: Call(cost, cost + spare, interval),
     st.integers(1, 5),

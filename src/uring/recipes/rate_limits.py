@@ -73,6 +73,8 @@ class State(Stored, frozen=True):
     interval: float = 0
     """The time that one call costs, and that each version of the key adds to ``busy_until``."""
     postponed: Postponed | None = None
+    has_horizon: bool = False
+    """False after a write by release 0.5, whose callers reserve slots arbitrarily far ahead."""
 
     # -- the stored value ------------------------------------------------------------------------
 
@@ -100,7 +102,9 @@ class State(Stored, frozen=True):
             return self
         times = (self.busy_until, self.paused_until, self.queue_end)
         busy_until, paused_until, queue_end = (each - ahead for each in times)
-        return type(self)(now, busy_until, paused_until, queue_end, self.interval)
+        return type(self)(
+            now, busy_until, paused_until, queue_end, self.interval, has_horizon=self.has_horizon
+        )
 
     @property
     def idle_from(self) -> float:
@@ -117,7 +121,8 @@ class State(Stored, frozen=True):
     def reserve(self, now: float, call: Call) -> tuple[Self, float]:
         """Return the state after a call, and the time of that call."""
         busy_until = max(self.busy_until, now, self.paused_until) + call.seconds
-        return replace(self, busy_until=busy_until, interval=call.interval), self.slot(now, call)
+        after = replace(self, busy_until=busy_until, interval=call.interval, has_horizon=True)
+        return after, self.slot(now, call)
 
     def reservable_from(self, now: float, call: Call, waiting_since: float) -> float:
         """Return the time from which a caller may reserve the next slot.
@@ -125,6 +130,8 @@ class State(Stored, frozen=True):
         The horizon grows with the number of slots that the caller has waited for, so processes take
         turns.  It ignores the cost, or cheap calls would starve expensive ones.
         """
+        if not self.has_horizon and now - waiting_since > call.interval:
+            return now  # callers without a horizon would take every slot
         slot = self.slot(now, call._replace(cost=1))
         waited = max(0.0, slot - waiting_since)
         seniority = waited / (waited + 4 * call.interval) if waited else 0

@@ -26,6 +26,14 @@ class RateLimitTestCase(TimersTestCase):
         asking = Deferred.fromCoroutine(limit.acquire(**options))
         return asking.addCallback(lambda _: self.grants.append(self.clock.seconds()))
 
+    def keep_calling(self, limit, counts, name, cost=1):
+        async def call():
+            while True:
+                await limit.acquire(cost)
+                counts[name] += 1
+
+        Deferred.fromCoroutine(call())
+
     def rounded(self):
         return [round(each, 1) for each in self.grants]
 

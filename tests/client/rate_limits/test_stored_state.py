@@ -4,6 +4,7 @@ import io
 import json
 import subprocess
 import sys
+from collections import Counter
 from random import Random
 from types import ModuleType
 from unittest import SkipTest, mock
@@ -51,6 +52,19 @@ class OlderReleaseTests(RateLimitTestCase):
         self.ask(old)
         self.clock.run_for(11)
         self.assertEqual([round(each) for each in self.grants], [10, 20])
+
+    def test_callers_that_reserve_far_ahead_do_not_starve_new_ones(self):
+        for rate in (5, 0.1):
+            counts = Counter()
+            for _ in range(4):
+                self.keep_calling(self.old_limit(rate, 1), counts, "old")
+                self.keep_calling(self.limit(rate), counts, "new")
+            self.clock.run_for(40 / rate)
+            self.assertLessEqual(counts.total(), 41)
+            self.assertGreater(min(counts["old"], counts["new"]), 8, counts)
+            for process in self.processes:
+                process.kill()
+            self.clock.run_for(10 / rate)
 
     def test_both_releases_together_keep_the_limit_although_callers_leave(self):
         random = Random(1)

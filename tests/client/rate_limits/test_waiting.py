@@ -3,7 +3,7 @@
 from collections import Counter
 from itertools import pairwise
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError
 
 from tests.client.rate_limits.test_rate_limits import RateLimitTestCase
 from tests.selection import slow
@@ -134,14 +134,6 @@ class LatenessTests(RateLimitTestCase):
 
 
 class SharingTests(RateLimitTestCase):
-    def keep_calling(self, limit, counts, name, cost=1):
-        async def call():
-            while True:
-                await limit.acquire(cost)
-                counts[name] += 1
-
-        Deferred.fromCoroutine(call())
-
     def test_refusal_is_immediate_and_counts_the_waiters_of_the_process(self):
         limit = self.limit()
         for _ in range(20):
