@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextvars
 import inspect
+import os
 import threading
 import time
 from abc import ABC, abstractmethod
@@ -185,6 +186,7 @@ class Runtime(ABC):
     seconds: Callable[[], float] = staticmethod(monotonic)
     wall_time: Callable[[], float] = staticmethod(lambda: time.time())
     """Reads the clock of the machine, which can be wrong, and can jump."""
+    random_bytes: Callable[[int], bytes] = staticmethod(os.urandom)
     has_one_loop = False
     """Whether ``threadsafe`` itself can be called in any thread."""
     has_processes = True
@@ -224,6 +226,10 @@ class Runtime(ABC):
 
         Enter it before the first ``await`` of a call, while that is in the thread of the caller.
         """
+
+    def uniform(self, low: float, high: float) -> float:
+        """Return a random number between ``low`` and ``high``.  This works in any thread."""
+        return low + (high - low) * int.from_bytes(self.random_bytes(4)) / 2**32
 
     def current_loop(self) -> Hashable:
         """Identify the loop that runs now: each needs connections of its own."""
