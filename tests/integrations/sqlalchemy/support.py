@@ -33,11 +33,14 @@ class DatabaseTestCase(SynchronousTestCase):
 
     def setUp(self):
         self.node = self.enterContext(fresh_node())
+        self.url = self.new_url()
+
+    def new_url(self):
+        """Return the URL of an empty database."""
         if self.dialect.startswith("sqlite"):
             directory = self.enterContext(tempfile.TemporaryDirectory(prefix="uring-sqlalchemy-"))
-            self.url = f"{self.dialect}:///{directory}/data?timeout=60"
-        else:
-            self.url = _new_postgres_database().replace("postgresql", self.dialect, 1)
+            return f"{self.dialect}:///{directory}/data?timeout=60"
+        return _new_postgres_database().replace("postgresql", self.dialect, 1)
 
 
 _servers, _numbers = [], count()

@@ -74,6 +74,10 @@ class DjangoConnection(Connection):
         self._connection.ensure_connection()
         return self._connection.connection
 
+    def discard(self) -> None:
+        self.driver().close()  # a pool would keep it otherwise
+        self._connection.close()
+
     def has_required_hooks(self) -> bool:
         return self._commits and not all(robust for _, _, robust in self._connection.run_on_commit)
 
@@ -83,6 +87,10 @@ class DjangoBackend(Backend):
     using: str
     context = context
     log = log
+
+    @property
+    def title(self) -> str:
+        return f"the database {self.using!r}"
 
     @property
     def prefix(self) -> str:

@@ -2,29 +2,38 @@
 
 from __future__ import annotations
 
-import threading
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import TypeVar
 
 from django.apps import apps
 from django.core.exceptions import AppRegistryNotReady
-from django.db import DEFAULT_DB_ALIAS, connections, router
+from django.db import DEFAULT_DB_ALIAS, Error, connections, router
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
 
+from uring.errors import Unavailable
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_alias, log
 from uring.integrations.django.commit_hooks import (
     change_on_commit,
     open_transactions,
     relay_on_commit,
 )
+from uring.integrations.django.lazy_client import context
+from uring.integrations.django.lent_connections import NoAnswer, borrowed, call_in_thread
+from uring.integrations.django.registry import jobs
 from uring.integrations.sql.backend import VENDORS
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Backlog, Row
+from uring.integrations.sql.table_access import Access
 
 T = TypeVar("T")
+ANSWER_SECONDS_MIN = 2.0
+"""A database that may have an outbox gets the client's timeout to answer, but at least this."""
+UNUSED_SECONDS = 0.5
+"""How long to wait for a database that had no outbox when it last answered."""
+_has_outbox: dict[str, bool] = {}
+"""Whether each database had a writable outbox, as far as this process has seen."""
 
 
 def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
@@ -34,6 +43,8 @@ def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
     and the age of the oldest one in seconds as ``age``.
     """
     check_alias(using)
+    if not _is_supported(connections[using]):  # its changes bypass the outbox
+        return Backlog(0, 0.0)
     return Outbox(DjangoBackend(using)).backlog()
 
 
@@ -43,9 +54,10 @@ def start_relay() -> None:
     The relay runs in the background until the client is closed.  ``manage.py uring_worker`` starts
     it automatically, so call this only in other long-running processes.
     """
+    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs)}
     for using in _databases():
         backend = DjangoBackend(using)
-        backend.wait(Outbox(backend).start_relay())
+        backend.wait(Outbox(backend).start_relay(is_used=using in used))
 
 
 def change_timers(
@@ -57,8 +69,7 @@ def change_timers(
     """
     if using is not None:
         check_alias(using)
-    digests = [row.digest for row in rows]
-    directly = partial(_change_directly, timers, using, digests, change)
+    directly = partial(_change_directly, timers, using, rows, change)
     waiting = open_transactions()
     if not waiting:
         return directly()
@@ -72,7 +83,8 @@ def change_timers(
     elif not _is_supported(chosen):
         reason = "the outbox needs PostgreSQL, or SQLite 3.35 or later"
     elif Outbox(DjangoBackend(chosen.alias)).add(DjangoConnection(chosen.alias), rows):
-        relay_on_commit(chosen, digests)
+        _has_outbox[chosen.alias] = True
+        relay_on_commit(chosen, [row.digest for row in rows])
         return None
     else:
         reason = (
@@ -85,35 +97,49 @@ def change_timers(
 
 
 def _change_directly(
-    timers: str, using: str | None, digests: Sequence[str], change: Callable[[], T]
+    timers: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
 ) -> T:
-    for alias in _databases() if using is None else {using} & set(_databases()):
+    for alias in outbox_databases(using):
         outbox = Outbox(DjangoBackend(alias))
-        with _borrowed(alias):
-            try:
-                exists = outbox.exists()
-            except Exception as error:  # also in an asynchronous view, or a test without databases
-                _warn_once(
-                    f"the timers {timers!r} are being changed without checking the outbox of the "
-                    f"database {alias!r}, which cannot be read: {type(error).__name__}"
-                )
-                continue
-            if exists:
-                outbox.supersede(timers, digests)
+        with borrowed(alias):
+            if (access := _access(timers, alias)) is not None:
+                call_in_thread(alias, partial(outbox.supersede, timers, rows, access))
     return change()
 
 
-@contextmanager
-def _borrowed(using: str) -> Iterator[None]:
-    """Leave no new connection in a thread that may never close it."""
-    connection = connections[using]
-    is_new = connection.connection is None
+def _access(timers: str, alias: str) -> Access | None:
+    """Return the access to a database's outbox, or None to change the timers without it."""
+    may_have_outbox = _has_outbox.get(alias, True)
+    seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
-        yield
-    finally:
-        is_main = threading.current_thread() is threading.main_thread()
-        if is_new and not is_main and connection.connection is not None:
-            connection.close()
+        access = call_in_thread(alias, partial(_read_access, alias), seconds)
+    except NoAnswer:
+        if not may_have_outbox:
+            return None
+        raise Unavailable(
+            f"the database {alias!r} does not answer, and its outbox may have an earlier change of "
+            "the timer; if it is not used for timers, name the right one with timers(using=...)"
+        ) from None
+    except Exception as error:  # also in a test without databases
+        _warn_once(
+            f"the timers {timers!r} are being changed without checking the outbox of the "
+            f"database {alias!r}, which cannot be read: {type(error).__name__}"
+        )
+        return None
+    # A read-only database is a replica, unless this is a failover of one that takes writes.
+    is_failover = access is Access.READ_ONLY and _has_outbox.get(alias, alias == DEFAULT_DB_ALIAS)
+    _has_outbox[alias] = access is Access.WRITABLE or is_failover
+    return access if _has_outbox[alias] else None
+
+
+def _read_access(alias: str) -> Access:
+    outbox = Outbox(DjangoBackend(alias))
+    if connections[alias].connection is not None:
+        try:
+            return outbox.access()
+        except Error:  # the connection may be older than a restart
+            connections[alias].close()
+    return outbox.access()
 
 
 def outbox_databases(using: str | None) -> list[str]:

@@ -12,7 +12,7 @@ from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.argument_checks import TTL_SECONDS
-from uring.client.jobs.timers.records import TimerArguments
+from uring.client.jobs.timers.records import Replace, TimerArguments
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.lazy_client import client
@@ -60,11 +60,11 @@ class TimerSet:
         rows = rows_to_set(timers, name, given)
         return change_timers(timers.name, self.using, rows, partial(timers.set, name, **given))
 
-    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: bool = True) -> None:
+    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: Replace = True) -> None:
         """Set many timers, given a mapping from each name to its options for :meth:`set`.
 
-        Inside a transaction, the changes take effect on commit.  With ``replace=False``, existing
-        timers are left unchanged.
+        Inside a transaction, the changes take effect on commit.  ``replace`` has the same meaning
+        as in :meth:`set`.
         """
         own = self._timers
         if isinstance(timers, Mapping):

@@ -54,6 +54,10 @@ class Connection(ABC):
     def driver(self) -> Any:
         """Return the database driver's own connection object, connecting first if necessary."""
 
+    @abstractmethod
+    def discard(self) -> None:
+        """Close the connection, instead of keeping it or returning it to a pool."""
+
     def has_required_hooks(self) -> bool:
         """Return whether there is a pending commit hook whose failure would fail the job."""
         return False
@@ -64,6 +68,11 @@ class Backend(ABC):
 
     context: Context
     log: Logger
+
+    @property
+    def title(self) -> str:
+        """The name of the database in messages."""
+        return "the database"
 
     @property
     @abstractmethod

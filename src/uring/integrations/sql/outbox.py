@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
+from contextlib import suppress
+from functools import partial
 from typing import TypeVar
 
 from attrs import frozen
 
 from uring.batching import batched
 from uring.client import endpoint_override
-from uring.client.errors import is_transient
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.key_calls import KeyCalls
-from uring.errors import Unavailable, UringError
+from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.outbox_relay import Relay, by_set, refuse_older_relays
-from uring.integrations.sql.outbox_sweeper import Sweeper
+from uring.integrations.sql.outbox_fences import refuse_older_relays
+from uring.integrations.sql.outbox_problems import undecodable
+from uring.integrations.sql.outbox_relay import Relay, by_set
+from uring.integrations.sql.outbox_sweeper import Sweeper, is_cluster_outage
 from uring.integrations.sql.outbox_table import (
     BATCH_ROWS,
     Backlog,
@@ -23,10 +26,10 @@ from uring.integrations.sql.outbox_table import (
     Row,
     write_rows,
 )
-from uring.integrations.sql.row_locks import RowBusy
+from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.integrations.sql.table_access import Access
 from uring.integrations.sql.timer_cancellation import running_timer
 from uring.recipes.timers import Keys
-from uring.runtime.base import monotonic
 
 T = TypeVar("T")
 ANSWER_SECONDS = 0.3
@@ -48,11 +51,12 @@ class Outbox:
         """Write ``rows`` in the current transaction, or return False if the table is missing."""
         if (running := running_timer.get()) is not None:
             running.before_own_changes(rows)
-        return write_rows(connection, self.backend.prefix, rows)
+        return write_rows(self.backend, connection, rows)
 
     def after_commit(self, digests: Collection[str]) -> None:
         """Relay a committed transaction's rows.  This waits only briefly, and never raises."""
-        backend, sweeper = self.backend, None
+        backend = self.backend
+        sweeper = None
         try:
             sweeper = backend.wait(Sweeper.of(backend))
             if self._relay_quickly(sweeper, list(digests)):
@@ -67,21 +71,25 @@ class Outbox:
     def _relay_quickly(self, sweeper: Sweeper, digests: list[str]) -> bool:
         """Return whether the rows are gone."""
         patience = self.backend.context.timeout if endpoint_override.is_active() else ANSWER_SECONDS
-        table, now = OutboxTable(self.backend, BUSY_SECONDS), self._now_ms()
-        relay, is_done = Relay(table, self._ask_briefly, patience), True
+        table = OutboxTable(self.backend, BUSY_SECONDS)
+        now = self._now_ms()
+        is_done = True
         for batch in batched(digests, BATCH_ROWS):
-            deleted = 0
+            relay = Relay(table, self._ask_briefly, patience)
             for timers, claims in by_set(table.claim(batch, now)).items():
                 try:
-                    deleted += 0 if sweeper.unreachable else relay.relay(timers, claims)
+                    if not sweeper.unreachable:
+                        relay.relay(timers, claims)
+                except DiskFull:
+                    pass  # the sweeper reports it
                 except (UringError, TimeoutError) as error:
-                    if isinstance(error, UringError) and not is_transient(error):
+                    if isinstance(error, UringError) and not is_cluster_outage(error):
                         raise
                     sweeper.unreachable = timers
                     self.backend.log.warning(
                         "timers remain in the outbox until the cluster is available: %s", error
                     )
-            if sweeper.unreachable or (deleted < len(batch) and table.read(batch)):
+            if sweeper.unreachable or (relay.deleted < len(batch) and table.read(batch)):
                 is_done = False
         return is_done
 
@@ -104,47 +112,90 @@ class Outbox:
 
         Raises UringError if that fails or times out.
         """
-        backend, timeout = self.backend, self.backend.context.timeout
-        table = OutboxTable(backend, timeout)
-        relay = Relay(table, self._ask, timeout)
         for batch in batched(list(digests), BATCH_ROWS):
-            deadline = monotonic() + timeout
-            waiting = {row.digest: row.change_id for row in table.read(batch)}
-            while waiting:
-                try:
-                    claimed = table.claim(waiting, self._now_ms(), force=True)
-                    for timers, claims in by_set(claimed).items():
-                        relay.relay(timers, claims)
-                except RowBusy:
-                    pass
-                left = {row.digest: row.change_id for row in table.read(waiting)}
-                waiting = dict(waiting.items() & left.items())
-                if waiting and monotonic() > deadline:
-                    raise Unavailable(
-                        f"an earlier change of the timer has not left the outbox in {timeout:g} s; "
-                        "an open transaction may have locked its row"
-                    )
-                if waiting:
-                    backend.wait(backend.context.runtime.sleep(_POLL_SECONDS))
+            self._flush(batch)
+
+    def _flush(self, digests: Collection[str]) -> None:
+        backend = self.backend
+        runtime = backend.context.runtime
+        timeout = backend.context.timeout
+        deadline = runtime.seconds() + timeout
+        table = self._table
+        waiting = {row.digest: row.series_id for row in table.read(digests)}
+        while waiting:
+            relay = Relay(table, self._ask, timeout)
+            with suppress(RowBusy):
+                claimed = table.claim(waiting, self._now_ms(), force=True)
+                for timers, claims in by_set(claimed).items():
+                    relay.relay(timers, claims)
+            if relay.undecodable:
+                raise Unavailable(undecodable(relay.undecodable[0]))
+            # What was appended to a row after it was applied is newer than this call.
+            applied = {row.digest: row.change_id for row in relay.applied}
+            waiting = {
+                row.digest: row.series_id
+                for row in table.read(waiting)
+                if row.series_id == waiting[row.digest]
+                and row.change_id == applied.get(row.digest, row.change_id)
+            }
+            if waiting and runtime.seconds() > deadline:
+                raise Unavailable(
+                    f"an earlier change of the timer has not left the outbox in {timeout:g} s; "
+                    "an open transaction may have locked its row"
+                )
+            if waiting:
+                backend.wait(runtime.sleep(_POLL_SECONDS))
 
     def flush_all(self) -> None:
         self.flush(self._table.digests())
 
-    def supersede(self, timers: str, digests: Collection[str]) -> None:
-        """Ensure that no older outbox row can undo a change that is about to bypass the outbox."""
-        self.flush(digests)
-        if digests:
-            self._ask(lambda calls: refuse_older_relays(Keys(timers), digests, calls))
+    def supersede(self, timers: str, rows: Collection[Row], access: Access) -> None:
+        """Ensure that no older outbox row can undo changes that are about to bypass the outbox.
 
-    def exists(self) -> bool:
-        return self._table.exists()
+        ``rows`` describe these changes, and ``access`` is the result of :meth:`access`.
+        """
+        digests = [row.digest for row in rows]
+        if access is Access.READ_ONLY and (waiting := self._table.read(digests)):
+            self._table.discard_read_only_connection()
+            raise Unavailable(f"{waiting[0].title} is waiting in the outbox, but {access.value}")
+        if access is not Access.WRITABLE or not rows:
+            return
+        try:
+            self.flush(digests)
+            self._ask(partial(refuse_older_relays, Keys(timers), digests))
+        except DiskFull:
+            if any(row.record is not None for row in rows):
+                raise
+            self._overwrite_waiting_rows(rows)
+
+    def _overwrite_waiting_rows(self, cancellations: Collection[Row]) -> None:
+        """Let cancellations replace the rows that a full cluster does not accept."""
+        backend = self.backend
+        waiting = {row.digest for row in self._table.read([it.digest for it in cancellations])}
+        rows = [row for row in cancellations if row.digest in waiting]
+        if not rows:
+            return
+        try:
+            with backend.connect() as connection:
+                write = partial(write_rows, backend, connection, rows)
+                with atomic_with_row(backend, connection, backend.context.timeout, write):
+                    pass
+        except RowBusy:
+            raise Unavailable("an open transaction has locked the timer's outbox row") from None
+        backend.wait(backend.wait(Sweeper.of(backend)).start())
+
+    def access(self) -> Access:
+        return self._table.access()
 
     def backlog(self) -> Backlog:
         return self._table.backlog()
 
-    async def start_relay(self) -> None:
-        """Start relaying leftover rows.  Runs until :meth:`stop_relay` or ``client.close()``."""
-        await (await Sweeper.of(self.backend)).start(permanent=True)
+    async def start_relay(self, *, is_used: bool = True) -> None:
+        """Start relaying leftover rows.  Runs until :meth:`stop_relay` or ``client.close()``.
+
+        :param is_used: False if the program may not be using this database for timers at all.
+        """
+        await (await Sweeper.of(self.backend)).start(permanent=True, is_used=is_used)
 
     async def stop_relay(self) -> None:
         await (await Sweeper.of(self.backend)).stop()

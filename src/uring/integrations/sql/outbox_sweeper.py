@@ -5,25 +5,34 @@ Workers do this continuously.  Other processes do it only until they have caught
 
 from __future__ import annotations
 
-import random
+import math
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
 from uring.client.errors import is_transient
 from uring.client.key_calls import KeyCalls
-from uring.errors import Unavailable, UringError
+from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
+from uring.integrations.sql.outbox_problems import OutboxProblems
 from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_table import CLAIM_SECONDS, OutboxTable
 from uring.integrations.sql.row_locks import RowBusy
+from uring.integrations.sql.table_access import Access
 from uring.recipes.timers import Keys
-from uring.runtime.base import Condition, monotonic
+from uring.runtime.base import Condition
 
 T = TypeVar("T")
 SWEEP_SECONDS = 1.0
-WARNING_SECONDS = 60.0
-"""The minimum interval between warnings that rows cannot be relayed."""
+UNUSED_SECONDS = 5.0
+"""How often to look at a database that has not shown an outbox yet."""
+SILENCE_SECONDS = 20.0
+"""How long a sweep can wait for the database before that is reported."""
+
+
+def is_cluster_outage(error: UringError) -> bool:
+    """Return whether to stop relaying.  A full cluster still takes other sets' cancellations."""
+    return is_transient(error) and not isinstance(error, DiskFull)
 
 
 class Sweeper:
@@ -36,11 +45,17 @@ class Sweeper:
     def __init__(self, backend: Backend) -> None:
         self.unreachable: str | None = None
         """The timer set whose relay timed out, if any.  While it is set, commits do not wait."""
-        self._backend, self._runtime = backend, backend.context.runtime
-        self._state, self._changed = backend.context.state, Condition(self._runtime)
+        self._backend = backend
+        self._runtime = backend.context.runtime
+        self._state = backend.context.state
+        self._changed = Condition(self._runtime)
         self._table = OutboxTable(backend, SWEEP_SECONDS)
-        self._is_permanent = self._is_wanted = self._is_running = self._is_stopped = False
-        self._warned_at = -WARNING_SECONDS
+        self._problems = OutboxProblems(self._table)
+        self._is_permanent = False
+        self._is_wanted = False
+        self._is_running = False
+        self._is_stopped = False
+        self._last_progress = 0.0
         self._state.resources[self] = None
 
     @classmethod
@@ -48,47 +63,67 @@ class Sweeper:
         sweepers = backend.context.state.shared(cls)
         return sweepers.get(backend) or sweepers.setdefault(backend, cls(backend))
 
-    async def start(self, *, permanent: bool = False) -> None:
-        """Start relaying rows.  Unless ``permanent`` is True, stop once none are left."""
-        self._is_permanent, self._is_wanted = self._is_permanent or permanent, True
+    async def start(self, *, permanent: bool = False, is_used: bool = True) -> None:
+        """Start relaying rows.  Unless ``permanent`` is True, stop once none are left.
+
+        :param is_used: False if the program may not be using this database for timers at all.
+        """
+        self._is_permanent |= permanent
+        self._problems.is_used |= is_used
+        self._is_wanted = True
         if not self._is_running:
             self._is_running = True
             self._runtime.spawn(self._serve())
 
     async def stop(self) -> None:
         self._is_stopped = True
+        self._problems.close()
         self._changed.notify()
         if self._state.shared(Sweeper).get(self._backend) is self:
             del self._state.shared(Sweeper)[self._backend]
-        await self._changed.until(lambda: not self._is_running, self._backend.context.timeout)
+        seconds = self._backend.context.timeout if self._problems.is_used else SWEEP_SECONDS
+        await self._changed.until(lambda: not self._is_running, seconds)
 
     _abandon = stop
 
     async def _serve(self) -> None:
+        self._last_progress = self._runtime.seconds()
+        watchdog = self._runtime.spawn(self._watch())
         try:
             while self._is_wanted and not self._is_stopped:
                 self._is_wanted = False
                 await self._backend.in_background(self._work)
         finally:
+            watchdog.cancel()
             self._is_running = False
+            self._problems.resolve()
             self._changed.notify()
 
+    async def _watch(self) -> None:
+        """Report a sweep that hangs, since it cannot do that itself."""
+        while not await self._changed.until(lambda: self._is_stopped, SILENCE_SECONDS / 4):
+            if self._runtime.seconds() > self._last_progress + SILENCE_SECONDS:
+                reason = f"the database has not answered for {SILENCE_SECONDS:g} s"
+                self._problems.sweep_failed(reason, is_certain=True)
+
     def _work(self) -> None:
-        backend, began = self._backend, monotonic()
+        backend = self._backend
+        began = self._runtime.seconds()
         try:
             while not self._is_stopped:
+                self._last_progress = self._runtime.seconds()
                 try:
                     if self._sweep():
                         continue
                     if not self._is_permanent and self._has_caught_up(began):
                         return
-                except RowBusy:
-                    pass
                 except Exception as error:
-                    self._warn(error)
+                    self._problems.sweep_failed(error)
                     backend.release_connection(close=True)
-                backend.release_connection(close=False)
-                pause = SWEEP_SECONDS * random.uniform(0.5, 1)
+                is_used = self._problems.is_used
+                backend.release_connection(close=not is_used)
+                longest = SWEEP_SECONDS if is_used else UNUSED_SECONDS
+                pause = self._runtime.uniform(longest / 2, longest)
                 backend.wait(self._changed.until(lambda: self._is_stopped, pause))
         finally:
             backend.release_connection(close=True)
@@ -97,17 +132,37 @@ class Sweeper:
         """Relay one batch, and return whether that has removed any row."""
         if self.unreachable is not None:
             self._probe(Keys(self.unreachable))
-        if not self._table.exists():
+        if not self._can_write():
             return False
-        relay, deleted = Relay(self._table, self._ask, CLAIM_SECONDS), 0
-        for timers, claims in by_set(self._table.claim_leftovers()).items():
-            try:
-                deleted += relay.relay(timers, claims)
-            except UringError as error:
-                if is_transient(error):
-                    raise
-                self._warn(error)  # the token may be valid for the other sets
-        return deleted > 0
+        relay = Relay(self._table, self._ask, CLAIM_SECONDS)
+        try:
+            for timers, claims in by_set(self._table.claim_leftovers()).items():
+                try:
+                    relay.relay(timers, claims)
+                except UringError as error:
+                    if is_cluster_outage(error):
+                        raise
+                    self._problems.set_refused(timers, error)  # the other sets may be accepted
+        except RowBusy:
+            pass  # this is reported if it keeps a row waiting
+        for row in relay.undecodable:
+            self._problems.row_undecodable(row)
+        if not relay.deleted:
+            self._problems.check_backlog()
+        self._problems.sweep_succeeded()
+        return relay.deleted > 0
+
+    def _can_write(self) -> bool:
+        access = self._table.access()
+        if access is Access.WRITABLE:
+            self._problems.is_used = True
+        elif access is Access.MISSING:  # before a migration, so no row can be waiting
+            self._problems.resolve()
+        elif self._problems.is_used:
+            self._problems.sweep_failed(access.value)
+        if access is Access.READ_ONLY and self._problems.is_used:
+            self._table.discard_read_only_connection()
+        return access is Access.WRITABLE
 
     def _probe(self, keys: Keys) -> None:
         try:
@@ -119,27 +174,22 @@ class Sweeper:
 
     def _has_caught_up(self, began: float) -> bool:
         """Return whether all rows that are left were created after this sweeper began."""
-        if not self._table.exists():
-            return True
-        elapsed = monotonic() - began  # first, because the query's answer may be delayed
+        elapsed = self._runtime.seconds() - began  # first, because the answer may be delayed
         backlog = self._table.backlog()
         return not backlog.size or backlog.age < elapsed - SWEEP_SECONDS
-
-    def _warn(self, error: Exception) -> None:
-        if not self._is_stopped and monotonic() >= self._warned_at + WARNING_SECONDS:
-            self._warned_at = monotonic()
-            self._backend.log.warning("cannot relay the outbox of timers, will retry: %s", error)
 
     def _ask(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
         return self._backend.wait(self._unless_stopped(partial(request, self._state.calls)))
 
     async def _unless_stopped(self, request: Callable[[], Awaitable[T]]) -> T:
         if not self._is_stopped:
+            self._last_progress = math.inf  # the request has a timeout of its own
             task = self._runtime.start(request(), self._changed.notify)
             try:
                 await self._changed.until(lambda: task.is_done or self._is_stopped)
             finally:
                 task.cancel()
+                self._last_progress = self._runtime.seconds()
             if task.is_done:
                 return task.result()
         raise Unavailable("the relay has stopped")

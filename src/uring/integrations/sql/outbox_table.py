@@ -1,18 +1,17 @@
 """The SQL for the outbox table, which holds one row for each timer that has a pending change.
 
-A later change overwrites the row, so the row lock keeps a timer's changes in commit order.  All
+A later change is merged into the row, so the row lock keeps a timer's changes in commit order.  All
 times are in milliseconds.  ``created`` and ``claimed_until`` use the database's clock.  ``called``
 and ``committed`` use the clock of the process that made the change.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from contextlib import nullcontext
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, nullcontext
 from typing import Any, NamedTuple
 
 from attrs import frozen
-from msgspec.structs import replace
 
 from uring.batching import batched
 from uring.client.jobs.timers.changes import TimerChange
@@ -24,9 +23,28 @@ from uring.integrations.sql.backend import (
     sql_list,
     unquoted,
 )
+from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.row_locks import busy_timeout
-from uring.recipes.due_times import TIME_MAX
-from uring.recipes.timers import Record
+from uring.integrations.sql.table_access import (
+    Access,
+    database_identity,
+    has_table,
+    outbox_access,
+    use_shared_table,
+)
+
+__all__ = [
+    "BATCH_ROWS",
+    "CLAIM_SECONDS",
+    "Backlog",
+    "Claim",
+    "OutboxTable",
+    "Row",
+    "has_table",
+    "read_rows",
+    "timer_digest",
+    "write_rows",
+]
 
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3
@@ -41,16 +59,7 @@ _NOW = {
     "sqlite": "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)",
 }
 _SKIP_LOCKED = {"postgresql": "FOR UPDATE SKIP LOCKED", "sqlite": ""}
-_OVERWRITTEN = (
-    "change_id",
-    "record",
-    "keep",
-    "called",
-    "committed",
-    "prefix",
-    "created",
-    "claimed_until",
-)
+_MERGED = ("change_id", "record", "replaces", "keep", "called", "committed")
 
 
 class Backlog(NamedTuple):
@@ -70,7 +79,7 @@ class Row(NamedTuple):
     timers: str
     name: str
     record: str | None
-    """The encoded timer, or None for a cancellation."""
+    """The encoded timer, or None for a cancellation.  See :mod:`change_series`."""
     replaces: bool
     keep: int | None
     """The timer set's ``keep`` option, stored so that a relay in another program can apply it."""
@@ -80,15 +89,50 @@ class Row(NamedTuple):
     because ``run.id`` depends on it.
     """
 
-    def as_change(self) -> TimerChange | None:
-        """Return the row as a TimerChange, or None if this release cannot decode its record."""
-        if self.record is None:
-            return TimerChange(unquoted(self.name), None)
-        if (record := Record.decode(self.record)) is None:
-            return None
-        due = min(record.due + max(0, (self.committed or 0) - self.called), TIME_MAX)
-        record = replace(record, due=due, start=due)
-        return TimerChange(unquoted(self.name), record, bool(self.replaces))
+    @property
+    def set_name(self) -> str:
+        return unquoted(self.timers)
+
+    @property
+    def title(self) -> str:
+        return f"a change of the timer {unquoted(self.name)!r:.100} in {self.set_name!r}"
+
+    @property
+    def series(self) -> Series | None:
+        """The row's changes, or None if this release cannot decode them."""
+        replaces = bool(self.replaces)
+        return Series.decode(self.change_id, self.record, replaces, self.called, self.committed)
+
+    @property
+    def series_id(self) -> str:
+        """An ID that, unlike ``change_id``, stays the same while changes are appended."""
+        series = self.series
+        return self.change_id if series is None else series.id
+
+    def as_change(self, relayed: int = -1) -> TimerChange | None:
+        """Return the steps after the number ``relayed`` as one change.
+
+        Returns None if there are none, or if this release cannot decode the record.
+        """
+        series = self.series
+        return None if series is None else series.as_change(unquoted(self.name), relayed)
+
+    def with_series(self, series: Series) -> Row:
+        return self._replace(
+            record=series.encode(),
+            replaces=series.replaces,
+            called=series.main.called,
+            committed=series.main.committed,
+        )
+
+    def followed_by(self, newer: Row) -> Row:
+        """Return the row that has the effect of this one and then of ``newer``."""
+        waiting = self.series
+        added = newer.series
+        if waiting is None or added is None:
+            return newer if newer.replaces else self
+        keep = self.keep if newer.keep is None else newer.keep
+        return newer._replace(keep=keep).with_series(waiting.followed_by(added))
 
 
 class Claim(NamedTuple):
@@ -103,50 +147,65 @@ def timer_digest(timers: str, name: str) -> str:
     return digest_of(f"{timers}/{name}")
 
 
-def has_table(connection: Connection, table: str) -> bool:
-    """Return whether ``connection`` can write to ``table``, without aborting its transaction."""
-    if connection.vendor == "postgresql":
-        [(can_write,)] = connection.execute(
-            "SELECT has_table_privilege(to_regclass(:name), 'INSERT') "
-            "AND current_setting('transaction_read_only') = 'off'",
-            name=table,
-        )
-        return bool(can_write)
+def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) -> bool:
+    """Write ``rows`` in the caller's transaction, or return False if the table is not writable."""
+    # SQLite is not asked first, because a transaction that has read cannot wait for a writer.
+    if connection.vendor != "sqlite" and outbox_access(backend, connection) is not Access.WRITABLE:
+        return False
+    prefix = backend.prefix
     try:
-        connection.execute(f"SELECT 1 FROM {table} LIMIT 0")
+        for batch in batched(sorted(rows), _INSERTED_ROWS):  # one order, against deadlocks
+            new = {row.digest: row for row in batch}
+            # Only without a transaction can a waiting row change before it is merged.
+            while new:
+                waiting = _insert_or_lock(connection, prefix, new.values())
+                new = {
+                    row.digest: new[row.digest]
+                    for row in sorted(waiting)
+                    if not _merge(connection, prefix, row, new[row.digest])
+                }
     except Exception as error:
-        if "SQLITE_ERROR" not in driver_codes(error):  # this statement has no other reason for it
+        is_missing = "SQLITE_ERROR" in driver_codes(error)
+        if not is_missing or has_table(connection, connection.outbox_table):
             raise
         return False
     return True
 
 
-def write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> bool:
-    """Write ``rows`` in the caller's transaction, or return False if the table is missing."""
-    table, is_sqlite = connection.outbox_table, connection.vendor == "sqlite"
-    # SQLite is not asked first, because a transaction that has read cannot wait for a writer.
-    if not is_sqlite and not has_table(connection, table):
-        return False
-    for batch in batched(sorted(rows), _INSERTED_ROWS):  # one order, against deadlocks
-        values, parameters = [], {"prefix": prefix}
-        for index, row in enumerate(batch):
-            listed, own = sql_list(f"row{index}_", row)
-            values.append(f"{listed.removesuffix(')')}, :prefix, {_NOW[connection.vendor]}, 0)")
-            parameters |= own
-        # With replace=False, a waiting set stays, and a waiting cancel becomes a plain set.
-        statement = (
-            f"INSERT INTO {table} AS waiting ({', '.join(Row._fields)}, prefix, created, "
-            f"claimed_until) VALUES {', '.join(values)} ON CONFLICT (digest) DO UPDATE SET "
-            f"replaces = TRUE, {', '.join(f'{each} = excluded.{each}' for each in _OVERWRITTEN)} "
-            "WHERE excluded.replaces OR waiting.record IS NULL"
-        )
-        try:
-            connection.execute(statement, **parameters)
-        except Exception as error:
-            if "SQLITE_ERROR" not in driver_codes(error) or has_table(connection, table):
-                raise
-            return False
-    return True
+def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) -> list[Row]:
+    """Insert the rows whose timers have none yet, and return the other timers' waiting rows."""
+    values = []
+    parameters = {"prefix": prefix}
+    for index, row in enumerate(rows):
+        listed, own = sql_list(f"row{index}_", row)
+        values.append(f"{listed.removesuffix(')')}, :prefix, {_NOW[connection.vendor]}, 0)")
+        parameters |= own
+    columns = ", ".join(Row._fields)
+    found = connection.execute(
+        f"INSERT INTO {connection.outbox_table} ({columns}, prefix, created, claimed_until) "
+        f"VALUES {', '.join(values)} ON CONFLICT (digest) DO UPDATE SET claimed_until = 0 "
+        f"RETURNING {columns}",
+        **parameters,
+    )
+    inserted = {row.change_id for row in rows}
+    return [row for row in map(Row._make, found) if row.change_id not in inserted]
+
+
+def _merge(connection: Connection, prefix: str, waiting: Row, newer: Row) -> bool:
+    """Merge ``newer`` into the row ``waiting``, and return False if that has changed meanwhile."""
+    merged = waiting.followed_by(newer)
+    # A relay derives the commit time from the time between ``called`` and ``created``.
+    created = "created" if merged.called == waiting.called else _NOW[connection.vendor]
+    assignments = ", ".join(f"{each} = :{each}" for each in _MERGED)
+    count = connection.update(
+        f"UPDATE {connection.outbox_table} SET {assignments}, prefix = :prefix, "
+        f"created = {created} WHERE digest = :digest AND change_id = :previous",
+        prefix=prefix,
+        digest=waiting.digest,
+        previous=waiting.change_id,
+        **{each: getattr(merged, each) for each in _MERGED},
+    )
+    return count > 0
 
 
 def read_rows(connection: Connection, prefix: str, digests: Collection[str]) -> list[Row]:
@@ -172,13 +231,33 @@ class OutboxTable:
     busy_seconds: float
     """How long to wait for SQLite's write lock before raising RowBusy."""
 
-    def exists(self) -> bool:
-        with self.backend.connect() as connection:
-            return has_table(connection, connection.outbox_table)
+    def access(self) -> Access:
+        return outbox_access(self.backend)
+
+    def identity(self) -> str:
+        """Return a short value that differs between any two outboxes."""
+        with self._connect() as connection:
+            parts = *database_identity(connection), connection.outbox_table, self.backend.prefix
+        return digest_of(repr(parts))[:12]
+
+    def discard_read_only_connection(self) -> None:
+        """After a failover, only a new connection can reach the database that accepts writes."""
+        with self._connect() as connection:
+            if not has_table(connection, connection.outbox_table):
+                connection.discard()
 
     def read(self, digests: Collection[str]) -> list[Row]:
-        with self.backend.connect() as connection:
-            return read_rows(connection, self.backend.prefix, digests)
+        with self._connect() as connection:
+            batches = batched(list(digests), BATCH_ROWS)
+            return [row for it in batches for row in read_rows(connection, self.backend.prefix, it)]
+
+    def oldest(self, seconds: int) -> Row | None:
+        """Return the oldest row if it has been waiting for at least ``seconds``."""
+        found = self._execute(
+            f"SELECT {', '.join(Row._fields)} FROM {{table}} WHERE prefix = :prefix "
+            f"AND created <= {{now}} - {seconds * 1000} ORDER BY created, digest LIMIT 1"
+        )
+        return Row._make(found[0]) if found else None
 
     def digests(self) -> list[str]:
         return [
@@ -186,6 +265,8 @@ class OutboxTable:
         ]
 
     def backlog(self) -> Backlog:
+        if self.access() is Access.MISSING:
+            return Backlog(0, 0.0)
         [(size, age)] = self._execute(
             "SELECT COUNT(*), {now} - MIN(created) FROM {table} WHERE prefix = :prefix"
         )
@@ -232,8 +313,14 @@ class OutboxTable:
         )
         return [Claim(digest, change_id, unquoted(timers)) for digest, change_id, timers in found]
 
-    def _execute(self, template: str, **parameters: object) -> list[Any]:
+    @contextmanager
+    def _connect(self) -> Iterator[Connection]:
         with self.backend.connect() as connection:
+            use_shared_table(self.backend, connection)
+            yield connection
+
+    def _execute(self, template: str, **parameters: object) -> list[Any]:
+        with self._connect() as connection:
             vendor = connection.vendor
             statement = template.format(
                 table=connection.outbox_table, now=_NOW[vendor], skip_locked=_SKIP_LOCKED[vendor]

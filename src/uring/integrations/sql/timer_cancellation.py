@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from contextvars import ContextVar
 from functools import partial
 
-from attrs import define, field
+from attrs import define, field, frozen
 
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import Run, look, while_held
-from uring.integrations.sql.outbox_table import Row, read_rows
+from uring.integrations.sql.outbox_fences import Fence, fence_key
+from uring.integrations.sql.outbox_table import Row, read_rows, timer_digest
 from uring.recipes.timers import Keys, Record
 
 
@@ -18,25 +19,35 @@ class Superseded(Exception):
     """The job's timer was cancelled or replaced, so the job's transaction must be rolled back."""
 
 
-def current_record(backend: Backend, run: Run, rows: Iterable[Row | None]) -> Record:
+@frozen
+class RunningRecord:
+    record: Record
+    fence: Fence
+    """Read before ``record``, so the changes that it has receipts for cannot be newer."""
+
+    def is_overwritten_by(self, row: Row | None) -> bool:
+        change = None if row is None else self.fence.unrelayed(row)
+        return change is not None and change.overwrites(self.record)
+
+
+def current_record(backend: Backend, run: Run, rows: Collection[Row | None]) -> RunningRecord:
     """Return the run's timer, or raise Superseded if it was cancelled or replaced.
 
     This is common after an outage, when a worker claims a timer just before its cancellation is
     relayed.  ``rows`` are the timer's rows in the outboxes.  They must be read before the cluster,
     so that a change moving from one to the other is not missed.
     """
-    key = Keys(run.name).timer + str(run.timer)
-    record = Record.of(while_held(backend, run, partial(look, backend, key)))
+    keys = Keys(run.name)
+    key = fence_key(keys, timer_digest(run.name, str(run.timer)))
+    fence = while_held(backend, run, partial(look, backend, key)) if any(rows) else None
+    timer = while_held(backend, run, partial(look, backend, keys.timer + str(run.timer)))
+    record = Record.of(timer)
     if record is None or not run.id.startswith(f"{record.id}-"):
         raise Superseded
-    if any(_overwrites(row, record) for row in rows):
+    running = RunningRecord(record, Fence.of(key, fence))
+    if any(map(running.is_overwritten_by, rows)):
         raise Superseded
-    return record
-
-
-def _overwrites(row: Row | None, record: Record) -> bool:
-    change = None if row is None else row.as_change()
-    return change is not None and change.overwrites(record)
+    return running
 
 
 @define(eq=False)
@@ -44,7 +55,7 @@ class RunningTimer:
     _backend: Backend
     _connection: Connection
     digest: str
-    _record: Record = field(init=False)
+    _record: RunningRecord = field(init=False)
     _own_changes: set[str] = field(factory=set, init=False)
     _is_superseded: bool = field(default=False, init=False)
 
@@ -67,7 +78,7 @@ class RunningTimer:
 
     def _supersedes(self, row: Row | None) -> bool:
         is_own = row is not None and row.change_id in self._own_changes
-        return not is_own and _overwrites(row, self._record)
+        return not is_own and self._record.is_overwritten_by(row)
 
 
 running_timer: ContextVar[RunningTimer | None] = ContextVar("running_timer", default=None)

@@ -6,14 +6,15 @@ errors for invalid arguments as the corresponding Timers method.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Mapping
 from typing import Any
 
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import TimerChange
+from uring.client.jobs.timers.records import Replace
 from uring.client.jobs.timers.timers import prepare_change, prepare_changes
 from uring.integrations.sql.backend import core_of, quoted
+from uring.integrations.sql.change_series import Series, Step
 from uring.integrations.sql.outbox_table import Row, timer_digest
 
 
@@ -22,7 +23,7 @@ def rows_to_set(timers: Any, name: str, given: Mapping[str, Any]) -> list[Row]:
     return [_row(timers, prepare_change(now, name, given), now, given)]
 
 
-def rows_to_set_many(timers: Any, given: Mapping[str, Any], replace: bool) -> list[Row]:
+def rows_to_set_many(timers: Any, given: Mapping[str, Any], replace: Replace) -> list[Row]:
     now = job_time(core_of(timers)._context)
     changes = prepare_changes(now, given, replace)
     return [_row(timers, change, now, given[change.name]) for change in changes]
@@ -35,15 +36,19 @@ def rows_to_cancel(timers: Any, name: str) -> list[Row]:
 
 
 def _row(timers: Any, change: TimerChange, now: float, arguments: Mapping[str, Any]) -> Row:
-    core, called = core_of(timers), int(now * 1000)
+    core = core_of(timers)
+    called = int(now * 1000)
+    committed = called if arguments.get("after") is None else None
+    change_id = core._runtime.random_bytes(16).hex()
+    series = Series(change_id, (Step(change.record, change.replace, called, committed),))
     return Row(
         digest=timer_digest(core.name, change.name),
-        change_id=os.urandom(16).hex(),
+        change_id=change_id,
         timers=quoted(core.name),
         name=quoted(change.name),
-        record=None if change.record is None else change.record.encode(),
-        replaces=change.replace,
+        record=series.encode(),
+        replaces=series.replaces,
         keep=core._keep,
         called=called,
-        committed=called if arguments.get("after") is None else None,
+        committed=committed,
     )

@@ -15,7 +15,7 @@ from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.jobs.run import Run
-from uring.client.jobs.timers.records import Timer, TimerArguments
+from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
 from uring.integrations.sql.fence_table import KEEP_DAYS
@@ -203,12 +203,12 @@ class AsyncTimerSet:
         session: AsyncSession | None,
         timers: Mapping[str, TimerArguments],
         *,
-        replace: bool = True,
+        replace: Replace = True,
     ) -> None:
         """Set many timers when ``session`` commits, or immediately if ``session`` is None.
 
-        ``timers`` maps each timer's name to its options for :meth:`set`.  With ``replace=False``,
-        existing timers are left unchanged.
+        ``timers`` maps each timer's name to its options for :meth:`set`.  ``replace`` has the same
+        meaning as there.
         """
         await greenlet_spawn(self._core.set_many, self._make_timers(), session, timers, replace)
 

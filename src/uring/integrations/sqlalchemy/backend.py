@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
+from uring.integrations.sqlalchemy.binds import bind_arguments, connection_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
 from uring.integrations.sqlalchemy.scopes import FlaskApplication
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
@@ -34,7 +35,8 @@ class SessionConnection(Connection):
     immediate_advice = "take the lock first, or begin transactions with BEGIN IMMEDIATE"
 
     def __init__(self, session: Session, schema: str | None, *, is_of_job: bool = False) -> None:
-        bind = session.get_bind()
+        self._arguments = bind_arguments(session)
+        self.bind = bind = session.get_bind(**self._arguments)
         self._session, self._is_of_job, self.vendor = session, is_of_job, bind.dialect.name
         if self.vendor not in VENDORS:
             raise InvalidRequestError(f"uring needs PostgreSQL or SQLite, not {self.vendor}")
@@ -51,7 +53,8 @@ class SessionConnection(Connection):
         return self._run(statement, parameters).rowcount
 
     def _run(self, statement: str, parameters: dict[str, object]) -> CursorResult[Any]:
-        return cast("CursorResult[Any]", self._session.execute(text(statement), parameters))
+        result = self._session.execute(text(statement), parameters, bind_arguments=self._arguments)
+        return cast("CursorResult[Any]", result)
 
     @contextmanager
     def atomic(self) -> Iterator[None]:
@@ -59,7 +62,7 @@ class SessionConnection(Connection):
         if self.vendor == "sqlite":
             if not self.driver().in_transaction:  # releasing a savepoint would commit otherwise
                 self.execute("BEGIN")
-        elif getattr(session.connection().connection.dbapi_connection, "autocommit", False):
+        elif getattr(connection_of(session).connection.dbapi_connection, "autocommit", False):
             raise InvalidRequestError("jobs and locks need transactions; do not use AUTOCOMMIT")
         if not self._is_of_job:
             with session.begin_nested():
@@ -76,7 +79,10 @@ class SessionConnection(Connection):
         CommitHooks.add(self._session, hook, hook)
 
     def driver(self) -> Any:
-        return self._session.connection().connection.driver_connection
+        return connection_of(self._session).connection.driver_connection
+
+    def discard(self) -> None:
+        self._session.invalidate()
 
 
 class SessionBackend(Backend):

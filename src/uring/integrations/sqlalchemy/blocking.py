@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session
 
 from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
-from uring.client.jobs.timers.records import Timer, TimerArguments
+from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.sync import Client, Lock, Run, Timers
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
@@ -188,12 +188,16 @@ class TimerSet:
         self._core.set(self._make_timers(), session, name, options)
 
     def set_many(
-        self, session: Session | None, timers: Mapping[str, TimerArguments], *, replace: bool = True
+        self,
+        session: Session | None,
+        timers: Mapping[str, TimerArguments],
+        *,
+        replace: Replace = True,
     ) -> None:
         """Set many timers when ``session`` commits, or immediately if ``session`` is None.
 
-        ``timers`` maps each timer's name to its options for :meth:`set`.  With ``replace=False``,
-        existing timers are left unchanged.
+        ``timers`` maps each timer's name to its options for :meth:`set`.  ``replace`` has the same
+        meaning as there.
         """
         self._core.set_many(self._make_timers(), session, timers, replace)
 

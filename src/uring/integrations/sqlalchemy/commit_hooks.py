@@ -9,6 +9,8 @@ from typing import Any
 from sqlalchemy import Connection, event
 from sqlalchemy.orm import Session, SessionTransaction
 
+from uring.integrations.sqlalchemy.binds import connection_of
+
 log = logging.getLogger("uring.sqlalchemy")
 
 
@@ -26,7 +28,7 @@ class CommitHooks:
     def add(cls, session: Session, key: Hashable, hook: Callable[[], object]) -> Any:
         """Register ``hook`` unless ``key`` already has one, and return the registered hook."""
         hooks = session.info.get(cls) or session.info.setdefault(cls, cls(session))
-        hooks._connection = session.connection()
+        hooks._connection = connection_of(session)
         return hooks._hooks.setdefault(key, hook)
 
     def _on_commit(self, session: Session) -> None:

@@ -6,16 +6,20 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from attrs import define, field
 from sqlalchemy import MetaData
 from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.pool import Pool
 
 from uring.client.argument_checks import check_number, check_text
+from uring.client.jobs.timers.records import Replace
 from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.outbox import Outbox
-from uring.integrations.sql.outbox_table import Row, has_table
+from uring.integrations.sql.outbox_table import Row
+from uring.integrations.sql.table_access import database_identity, has_table
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
@@ -48,6 +52,7 @@ class Core:
         self.client = client
         self.backend = kind(context, sessions, metadata.schema, prefix, keep_days)
         self.outbox = Outbox(self.backend)
+        self._checked_pools: WeakKeyDictionary[Pool, None] = WeakKeyDictionary()
         add_tables(metadata)
 
     def prefixed(self, name: str) -> str:
@@ -67,7 +72,9 @@ class Core:
         rows = rows_to_set(timers, name, options)
         self._change(timers.name, session, rows, partial(timers.set, name, **options))
 
-    def set_many(self, timers: Any, session: Any, given: Mapping[str, Any], replace: bool) -> None:
+    def set_many(
+        self, timers: Any, session: Any, given: Mapping[str, Any], replace: Replace
+    ) -> None:
         rows = rows_to_set_many(timers, given, replace)
         self._change(timers.name, session, rows, partial(timers.set_many, given, replace=replace))
 
@@ -84,17 +91,36 @@ class Core:
     def _change(
         self, timers: str, session: Any, rows: Sequence[Row], directly: Callable[[], Any]
     ) -> None:
-        digests = [row.digest for row in rows]
         if session is None:
-            if self.outbox.exists():
-                self.outbox.supersede(timers, digests)
+            self.outbox.supersede(timers, rows, self.outbox.access())
             self.backend.wait(directly())
             return
         session = self.backend.unwrap(session)
-        connection = SessionConnection(session, self.backend.schema)
+        connection = self._outbox_connection(session)
         if not self.outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
-        CommitHooks.add(session, self, _RelayHook(self.outbox)).digests.update(digests)
+        hook = CommitHooks.add(session, self, _RelayHook(self.outbox))
+        hook.digests.update(row.digest for row in rows)
+
+    def _outbox_connection(self, session: Any) -> SessionConnection:
+        """Return the connection through which ``session`` writes to the table that relays read."""
+        backend = self.backend
+        connection = SessionConnection(session, backend.schema)
+        # This session is never connected, so it needs no closing.
+        of_relays = SessionConnection(backend.unwrap(backend.new_session()), backend.schema)
+        connection.outbox_table = of_relays.outbox_table
+        pool = connection.bind.engine.pool
+        if pool is not of_relays.bind.engine.pool and pool not in self._checked_pools:
+            # Addresses cannot tell, because a proxy gives a database a second one.
+            with backend.connect() as own:
+                expected = database_identity(own)
+            if database_identity(connection) != expected:
+                raise InvalidRequestError(
+                    "the session uses another database than the session factory, so no worker "
+                    "would find the timer; create a Database for each database"
+                )
+            self._checked_pools[pool] = None
+        return connection
 
 
 @define

@@ -217,14 +217,13 @@ class RaceTests(OutboxTestCase):
         relay()
         self.assertEqual(stored(), {"a": "new"})
 
-    def test_row_that_is_relayed_twice_gives_the_same_run_id(self):
+    def test_row_that_is_relayed_twice_runs_its_timer_once(self):
         runs = []
         self.handle(lambda run: runs.append(run.id), atomic=False)
         with self.paused(lambda: commit(reminders.set, "a", after=0), before="delete"):
             wait_until(lambda: runs and not stored())
             relay()
-            wait_until(lambda: len(runs) == 2)
-        self.assertEqual(runs[0], runs[1])
+        self.assertEqual((stored(), len(runs), backlog().size), ({}, 1, 0))
 
     def test_direct_change_that_fails_keeps_the_older_row(self):
         with not_relayed():

@@ -1,0 +1,129 @@
+"""The fence keys of a timer set, which keep relayed changes in order and hold their receipts.
+
+A relay stores a receipt in the same transaction as the change.  The receipt stays for as long as
+the change's row exists, so the change is not applied again, even if its timer has finished.  The
+next relay that writes to the fence drops the receipts whose rows are gone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Self
+
+from attrs import frozen
+
+from uring.client.jobs.timers.changes import TimerChange
+from uring.client.key_calls import KeyCalls
+from uring.client.results import Item
+from uring.client.transactions import compare, put_op
+from uring.integrations.sql.outbox_table import Row
+from uring.recipes.stored_json import Stored
+from uring.recipes.timers import Keys
+
+FENCES = 64
+"""The number of fence keys per timer set.  This must not change between releases."""
+RECEIPTS_MAX = 100
+"""The number of receipts in one fence key."""
+FOREIGN_RECEIPT_MS = 7 * 86_400_000
+"""How long a relay keeps the receipts of other databases, whose rows it cannot see."""
+
+
+class Receipt(Stored, frozen=True, array_like=True):
+    """The proof that a row's series of changes was applied up to the step ``number``."""
+
+    digest: str
+    series: str
+    number: int
+    database: str
+    time: int
+
+    def is_for(self, row: Row | None) -> bool:
+        if row is None or row.digest != self.digest:
+            return False
+        return row.series_id == self.series
+
+
+class _Value(Stored, frozen=True):
+    receipts: tuple[Receipt, ...]
+
+
+@frozen
+class Fence:
+    key: str
+    revision: int
+    receipts: tuple[Receipt, ...]
+    is_of_older_release: bool
+    """Whether it was last written by 0.5, which stores a token without receipts."""
+
+    @classmethod
+    def of(cls, key: str, item: Item | None) -> Self:
+        if item is None:
+            return cls(key, 0, (), False)
+        value = _Value.of(item)
+        return cls(key, item.revision, value.receipts if value else (), value is None)
+
+    @property
+    def is_unchanged(self) -> dict[str, Any]:
+        """The condition that nobody has written to the key since it was read."""
+        return compare(self.key, "revision", self.revision)
+
+    def unrelayed(self, row: Row) -> TimerChange | None:
+        """Return the part of ``row`` that has no receipt.  None if there is none to decode."""
+        numbers = [each.number for each in self.receipts if each.is_for(row)]
+        return row.as_change(relayed=max(numbers, default=-1))
+
+    def store(self, new: Receipt, rows: Mapping[str, Row]) -> dict[str, Any] | None:
+        """Return the operation that adds a receipt, or None if there is no room for it.
+
+        ``rows`` are the rows with the receipts' digests, and must have been read after the fence.
+        """
+        needed = []
+        foreign = []
+        for each in self.receipts:
+            if each.is_for(rows.get(each.digest)):
+                if each.digest != new.digest:
+                    needed.append(each)
+            elif each.database != new.database and each.time > new.time - FOREIGN_RECEIPT_MS:
+                foreign.append(each)
+        if len(needed) >= RECEIPTS_MAX:
+            return None
+        return self._put([*foreign, *needed, new][-RECEIPTS_MAX:])
+
+    def touch(self) -> dict[str, Any]:
+        """Return an operation that changes the revision, and keeps the receipts."""
+        return self._put(self.receipts)
+
+    def _put(self, receipts: Iterable[Receipt]) -> dict[str, Any]:
+        return put_op(self.key, _Value(tuple(receipts)).encode())
+
+
+def fence_key(keys: Keys, digest: str) -> str:
+    return f"{keys.outbox}{int(digest[:2], 16) % FENCES:02}"
+
+
+async def read_fences(keys: Keys, wanted: Collection[str], calls: KeyCalls) -> dict[str, Fence]:
+    if len(wanted) == 1:
+        items = [item for key in wanted if (item := await calls.look(key))]
+    else:
+        items = [item async for item in calls.keys(keys.outbox)]
+    found = {item.key: item for item in items}
+    return {key: Fence.of(key, found.get(key)) for key in wanted}
+
+
+async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCalls) -> None:
+    """Ensure that these timers' fence keys change, so that any relay in progress is rejected.
+
+    Call this before changing a timer directly.  A relay of 0.5 neither reads nor writes receipts,
+    so a row that has left the outbox could otherwise be applied once more.
+    """
+    wanted = sorted({fence_key(keys, digest) for digest in digests})
+    fences = list((await read_fences(keys, wanted, calls)).values())
+    for each in calls._tries("the outbox of the timers"):
+        conditions = [fence.is_unchanged for fence in fences]
+        if (await each.txn(conditions, [fence.touch() for fence in fences])).succeeded:
+            return
+        current = await read_fences(keys, [fence.key for fence in fences], each)
+        # Another writer has done the work, unless it is a relay of 0.5 that has more rows to apply.
+        fences = [it for it in current.values() if it in fences or it.is_of_older_release]
+        if not fences:
+            return

@@ -1,0 +1,108 @@
+"""Finds out which database and which outbox table a connection reaches, and whether it can write.
+
+With a schema for each tenant, the name ``uring_outbox`` can mean another table in each request.
+Relays look at only one of them, so all rows must go there.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextvars import Context
+from enum import Enum
+from typing import NamedTuple
+
+from uring.integrations.sql.backend import Backend, Connection, driver_codes
+
+_shared_tables: dict[Backend, str] = {}
+"""The qualified name of the relays' table, for the databases that have several outbox tables."""
+
+
+class Access(Enum):
+    """What a connection can do with a table.  The values are for messages."""
+
+    MISSING = "its table does not exist"
+    FORBIDDEN = "the database user may not write to its table"
+    READ_ONLY = "the database is read-only"
+    WRITABLE = "its table is writable"
+
+
+class _Found(NamedTuple):
+    access: Access
+    has_namesakes: bool = False
+    """Whether other schemas have a table of the same name."""
+
+
+def has_table(connection: Connection, table: str) -> bool:
+    """Return whether ``connection`` can write to ``table``, without aborting its transaction."""
+    return _find(connection, table).access is Access.WRITABLE
+
+
+def use_shared_table(backend: Backend, connection: Connection) -> None:
+    """Point ``connection`` to the relays' table, if :func:`outbox_access` had to look for it."""
+    connection.outbox_table = _shared_tables.get(backend, connection.outbox_table)
+
+
+def outbox_access(backend: Backend, connection: Connection | None = None) -> Access:
+    """Return the access to the relays' table, and point ``connection`` to that table."""
+    found = _find_outbox(backend, connection)
+    if found.has_namesakes and backend not in _shared_tables:
+        # A relay has neither the connection nor the context variables of a request.
+        backend.wait(backend.in_background(lambda: Context().run(_look_as_relay, backend)))
+        if backend not in _shared_tables:
+            return Access.MISSING
+        found = _find_outbox(backend, connection)
+    return found.access
+
+
+def database_identity(connection: Connection) -> tuple[str, ...]:
+    """Return a value that no other database has.  It changes when the server restarts."""
+    if connection.vendor == "sqlite":
+        [(path,)] = connection.execute("SELECT file FROM pragma_database_list WHERE name = 'main'")
+        return socket.gethostname(), path
+    [(started, name)] = connection.execute(
+        "SELECT CAST(EXTRACT(EPOCH FROM pg_postmaster_start_time()) AS TEXT), current_database()"
+    )
+    return started, name
+
+
+def _find_outbox(backend: Backend, connection: Connection | None) -> _Found:
+    if connection is None:
+        with backend.connect() as own:
+            return _find_outbox(backend, own)
+    use_shared_table(backend, connection)
+    return _find(connection, connection.outbox_table)
+
+
+def _find(connection: Connection, table: str) -> _Found:
+    if connection.vendor == "sqlite":
+        try:
+            connection.execute(f"SELECT 1 FROM {table} LIMIT 0")
+        except Exception as error:
+            if "SQLITE_ERROR" not in driver_codes(error):  # there is no other reason for it here
+                raise
+            return _Found(Access.MISSING)
+        return _Found(Access.WRITABLE)
+    [(may_insert, read_only, has_namesakes)] = connection.execute(
+        "SELECT has_table_privilege(to_regclass(:name), 'INSERT'), "
+        "current_setting('transaction_read_only'), EXISTS (SELECT 1 FROM pg_class "
+        "WHERE relname = :bare AND oid IS DISTINCT FROM to_regclass(:name))",
+        name=table,
+        bare=table.rpartition(".")[2],
+    )
+    if not may_insert:
+        return _Found(Access.MISSING if may_insert is None else Access.FORBIDDEN, has_namesakes)
+    return _Found(Access.WRITABLE if read_only == "off" else Access.READ_ONLY, has_namesakes)
+
+
+def _look_as_relay(backend: Backend) -> None:
+    try:
+        with backend.connect() as connection:
+            found = connection.execute(
+                "SELECT CAST(CAST(relnamespace AS regnamespace) AS TEXT), relname FROM pg_class "
+                "WHERE oid = to_regclass(:name)",
+                name=connection.outbox_table,
+            )
+    finally:
+        backend.release_connection(close=True)
+    for schema, name in found:
+        _shared_tables[backend] = f"{schema}.{name}"

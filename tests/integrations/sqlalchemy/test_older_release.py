@@ -1,0 +1,87 @@
+"""The code of 0.5.1 writes and relays rows of the same table."""
+
+import os
+import subprocess
+import sys
+import tempfile
+
+from twisted.trial.unittest import SkipTest
+
+from contrib import ROOT
+from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.selection import slow
+from tests.support.waiting import TEST_SECONDS
+
+COMMIT = "436262e6"
+PROGRAM = """
+import sys, uring
+from sqlalchemy import MetaData, create_engine
+from sqlalchemy.orm import Session, sessionmaker
+from uring.client.sync import Client
+from uring.integrations.sqlalchemy import Database
+
+url, endpoint, source, statements = sys.argv[1:]
+assert uring.__file__.startswith(source)
+engine = create_engine(url)
+database = Database(Client(endpoint), sessionmaker(engine), MetaData())
+timers = database.timers("reminders")
+with engine.begin() as connection, Session(connection) as session:
+    exec(statements)
+    session.commit()
+"""
+
+
+@slow
+class OlderReleaseTests(OutboxTestCase):
+    def setUp(self):
+        super().setUp()
+        archive = subprocess.run(["git", "archive", COMMIT, "src"], cwd=ROOT, capture_output=True)
+        if archive.returncode:
+            raise SkipTest("the repository's history is not available")
+        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="uring-release-"))
+        subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+        self.source = os.path.join(directory, "src")
+
+    def in_older_release(self, *statements):
+        """Run ``statements`` in a transaction whose rows are not relayed."""
+        arguments = self.url, self.node.endpoint, self.source, "\n".join(statements)
+        subprocess.run(
+            [sys.executable, "-c", PROGRAM, *arguments],
+            env=os.environ | {"PYTHONPATH": self.source},
+            check=True,
+            timeout=TEST_SECONDS,
+        )
+
+    def leave_set(self, name, data, replace):
+        self.leave_behind(self.timers.set, name, after=60, data=data, replace=replace)
+
+    def test_older_relay_takes_unless_waiting_for_replace_and_keeps_the_other_modes(self):
+        names = "request", "merged request", "kept", "cancelled"
+        self.commit(self.timers.set_many, {name: {"after": 60, "data": 0} for name in names})
+        self.leave_set("request", 1, "unless_waiting")
+        self.leave_set("merged request", 1, False)
+        self.leave_set("merged request", 2, "unless_waiting")
+        self.leave_set("kept", 1, False)
+        self.leave_set("kept", 2, False)
+        self.leave_behind(self.timers.cancel, "cancelled")
+        self.leave_set("cancelled", 1, False)
+        self.leave_set("cancelled", 2, False)
+        self.in_older_release("database.apply_timer_changes()")
+        self.assertEqual([self.stored()[name] for name in names], [1, 2, 0, 1])
+        self.commit(self.timers.set, "kept", after=60, data=3)
+        self.timers.cancel(None, "request")
+        self.assertEqual(self.stored(), {"merged request": 2, "kept": 3, "cancelled": 1})
+
+    def test_older_writer_leaves_no_stale_mode_and_its_rows_are_merged(self):
+        self.plain.set_many({name: {"after": 60, "data": 0} for name in ("a", "b", "c")})
+        self.leave_set("a", 1, "unless_waiting")
+        self.in_older_release(
+            "timers.set(session, 'a', after=60, data=2)",
+            "timers.set(session, 'b', after=60, data=2)",
+            "timers.cancel(session, 'c')",
+            "timers.set(session, 'd', after=60, data=2, replace=False)",
+        )
+        self.leave_set("b", 3, "unless_waiting")
+        self.leave_set("c", 3, False)
+        self.relay()
+        self.assertEqual(self.stored(), {"a": 2, "b": 2, "c": 3, "d": 2})

@@ -1,0 +1,173 @@
+"""What the relay applies, after interruptions and when several changes share a row."""
+
+from itertools import count, islice
+from threading import Event
+
+from sqlalchemy.orm import sessionmaker
+
+from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cluster
+from tests.integrations.sqlalchemy.support import Base
+from tests.selection import slow
+from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.client import GiveUp
+from uring.errors import DiskFull
+from uring.integrations.sql.outbox_table import OutboxTable, timer_digest
+from uring.integrations.sqlalchemy import Database
+from uring.recipes.timers import Record
+
+UNLESS_WAITING = {"after": 60, "replace": "unless_waiting"}
+
+
+def neighbours(name, number):
+    """Return the names of other timers with the same fence key."""
+
+    def fence(each):
+        return int(timer_digest("reminders", each)[:2], 16) % 64
+
+    names = (f"other/{each}" for each in count())
+    return list(islice((each for each in names if fence(each) == fence(name)), number))
+
+
+@slow
+class SqliteTests(OutboxTestCase):
+    def timer_id(self, name):
+        return Record.decode(self.client.get(f"timers/reminders/timer/{name}")).id
+
+    def test_relayed_row_does_not_bring_back_its_finished_timer(self):
+        self.leave_behind(self.timers.set, "a", after=60)
+        self.relay_and_die()
+        self.finish("a")
+        self.relay()
+        self.assertEqual((self.stored(), self.database.backlog().size), ({}, 0))
+
+    def test_receipt_survives_other_changes_of_its_fence(self):
+        relayed, direct, elsewhere = neighbours("a", 3)
+        engine = self.new_engine(self.new_url())
+        Base.metadata.create_all(engine)
+        second = Database(self.client, sessionmaker(engine), Base.metadata)
+        self.leave_behind(self.timers.set, "a", after=60)
+        self.relay_and_die()
+        self.finish("a")
+        self.commit(self.timers.set, relayed, after=60)
+        self.timers.set(None, direct, after=60)
+        with sessionmaker(engine).begin() as session:
+            second.timers("reminders").set(session, elsewhere, after=60)
+        self.relay()
+        self.assertEqual(self.stored().keys(), {relayed, direct, elsewhere})
+
+    def test_receipts_of_deleted_rows_are_dropped(self):
+        sizes = []
+        for name in neighbours("a", 5):
+            self.commit(self.timers.set, name, after=60)
+            self.finish(name)
+            sizes.append([len(each.value) for each in self.client.keys("timers/")])
+        self.assertEqual(sizes, [sizes[0]] * 5)
+
+    def test_relayed_cancellation_does_not_skip_a_later_timer(self):
+        ran = []
+        self.timers.handler()(lambda run, session: ran.append(run.timer))
+        self.leave_behind(self.timers.cancel, "a")
+        self.relay_and_die()
+        self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        self.plain.set("a", after=0)
+        with self.database:
+            wait_until(lambda: not self.stored())
+        self.assertEqual(ran, ["a"])
+
+    def test_conditional_set_is_not_lost_behind_a_row_whose_timer_has_finished(self):
+        for mode in False, "unless_waiting":
+            self.leave_behind(self.timers.set, "a", after=60, data="old", replace=mode)
+            self.relay_and_die()
+            self.finish("a")
+            self.commit(self.timers.set, "a", after=60, data="new", replace=mode)
+            self.assertEqual(self.stored(), {"a": "new"})
+            self.finish("a")
+
+    def test_cancel_and_set_reset_a_recurring_timer(self):
+        def start_over(session, mode):
+            self.timers.cancel(session, "a")
+            self.timers.set(session, "a", every=3600, replace=mode)
+
+        self.plain.set("a", every=3600)
+        for mode in True, False, "unless_waiting":
+            before = self.timer_id("a")
+            self.commit(start_over, mode)
+            self.assertNotEqual(self.timer_id("a"), before)
+
+    def test_waiting_cancellation_survives_several_later_sets(self):
+        self.plain.set("a", every=3600)
+        before = self.timer_id("a")
+        self.leave_behind(self.timers.cancel, "a")
+        self.leave_behind(self.timers.set, "a", every=3600, data=1)
+        self.leave_behind(self.timers.set, "a", every=3600, data=2)
+        self.commit(self.timers.set, "a", every=3600, data=3, replace=False)
+        self.assertNotEqual(self.timer_id("a"), before)
+        self.assertEqual(self.stored(), {"a": 2})
+
+    def test_relayed_cancellation_does_not_reset_the_timer_again(self):
+        self.leave_behind(self.timers.cancel, "a")
+        self.leave_behind(self.timers.set, "a", every=3600, data=1)
+        self.relay_and_die()
+        before = self.timer_id("a")
+        self.commit(self.timers.set, "a", every=3600, data=2)
+        self.assertEqual((self.timer_id("a"), self.stored()), (before, {"a": 2}))
+
+    def test_unless_waiting_replaces_only_running_and_failed_timers(self):
+        running = set()
+        release = Event()
+        self.addCleanup(release.set)
+
+        def job(run):
+            if run.timer.startswith("failed"):
+                raise GiveUp("no")
+            running.add(run.timer)
+            release.wait(WAIT_SECONDS)
+
+        names = "running", "running/merged", "failed", "failed/merged"
+        self.plain.set_many({name: {"after": 0, "data": "old"} for name in names})
+        self.plain.set("waiting", after=60, data="old")
+        self.plain.start(job)
+        wait_until(lambda: len(running) == 2 == sum(each.failed for each in self.plain.list()))
+        for name in "running/merged", "failed/merged", "in the outbox":
+            self.leave_behind(self.timers.set, name, after=60, data="old", replace=False)
+        everything = *names, "waiting", "in the outbox", "absent"
+        new = {name: {"after": 60, "data": "new"} for name in everything}
+        self.commit(self.timers.set_many, new, replace="unless_waiting")
+        kept = [name for name, data in self.stored().items() if data == "old"]
+        self.assertEqual((kept, len(self.stored())), (["in the outbox", "waiting"], 7))
+
+    def test_repeated_requests_keep_the_first_one_and_a_row_of_limited_size(self):
+        sizes = set()
+        for number in range(1, 9):
+            self.leave_behind(self.timers.set, "a", data=number, **UNLESS_WAITING)
+            sizes.add(self.sql("SELECT length(record) FROM uring_outbox")[0][0])
+        self.relay()
+        self.assertEqual((self.stored(), len(sizes)), ({"a": 1}, 2))
+
+    def test_full_cluster_deletes_cancelled_timers_and_keeps_their_rows(self):
+        def change(session):
+            self.timers.set(session, "new", after=60)
+            self.database.timers("reminders", keep=60).cancel(session, "inside")
+
+        self.plain.set_many({name: {"after": 60} for name in ("inside", "outside", "later")})
+        with full_cluster():
+            self.commit(change)
+            self.timers.cancel(None, "outside")
+            self.commit(self.timers.cancel, "later")
+            self.assertEqual((self.stored(), self.database.backlog().size), ({}, 3))
+            self.assertRaises(DiskFull, self.timers.set, None, "refused", after=60)
+        self.relay()
+        self.assertEqual((self.stored(), self.database.backlog().size), ({"new": None}, 0))
+
+    def test_direct_cancel_on_a_full_cluster_overrides_a_waiting_set(self):
+        self.plain.set("a", after=60)
+        self.leave_behind(self.timers.set, "a", after=60)
+        with full_cluster():
+            self.timers.cancel(None, "a")
+            self.assertEqual(self.stored(), {})
+        self.relay()
+        self.assertEqual(self.stored(), {})
+
+
+class PostgresTests(SqliteTests):
+    dialect = "postgresql+psycopg"
