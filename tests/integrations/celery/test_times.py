@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from importlib.util import find_spec
 
+import celery
 from celery import _state
 from celery.beat import PersistentScheduler
 from celery.schedules import BaseSchedule, crontab, schedule, solar
@@ -59,6 +60,10 @@ def entries():
         "afternoon": {"schedule": Afternoon()},
         "missed": {"schedule": crontab(0, 5), "last_run_at": datetime(2020, 1, 1, tzinfo=UTC)},
     }
+    if celery.version_info < (5, 7):
+        # These versions send the others at wrong times when the clocks change, and ignore the
+        # delays of custom schedules.
+        return {name: found[name] for name in ("day and weekday", "missed")}
     if find_spec("ephem"):
         found["solar"] = {"schedule": solar("sunrise", 52.5, 13.4)}
     return found
@@ -72,7 +77,7 @@ class TimesTests(BeatTestCase):
         start = datetime.fromisoformat(f"{day}T07:11:13.123456Z")
         theirs = self.simulate(start, settings, CelerysScheduler)
         ours = self.simulate(start, settings, self.start)
-        self.assertLessEqual({"celery.backend_cleanup", "night", "afternoon"}, theirs.keys())
+        self.assertLessEqual({"celery.backend_cleanup", "missed"}, theirs.keys())
         self.assertEqual({*ours}, {*theirs})
         for task, times in theirs.items():
             self.assertEqual(len(ours[task]), len(times), task)

@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeVar
 
 from attrs import evolve
 from celery.beat import DEFAULT_MAX_INTERVAL, ScheduleEntry, Scheduler  # type: ignore[attr-defined]
+from celery.schedules import crontab
 
 from uring.client.context import process_name
 from uring.client.jobs.error_text import describe_error
@@ -123,13 +124,20 @@ class Sender:
             self._resolve_unless_failing(name, state)  # another beat may have sent the task
             # The stored time may come from another version of the program.
             is_urgent = is_first_look or state.requested is not None
-            return now if is_urgent else from_ms(state.next) - EARLY
+            return now if is_urgent else self._next_question(name, from_ms(state.next) - EARLY)
         if state.pending is None:
             return NEVER
         if current.ended is None:  # a beat is sending, hangs, or has died
             return now + self._ttl if stored.claim else now
         pause = timedelta(milliseconds=state.pending - current.ended)
         return now + pause + self._has_failed * HANDICAP
+
+    def _next_question(self, name: str, planned: datetime) -> datetime:
+        """Older versions of Celery misjudge a crontab's delay across a change of the clocks."""
+        if not isinstance(self._entries[name].schedule, crontab):
+            return planned
+        seconds = self._scheduler.max_interval or DEFAULT_MAX_INTERVAL
+        return min(planned, self._now() + timedelta(seconds=seconds))
 
     def _resolve_unless_failing(self, name: str, state: State) -> None:
         if state.current is None and name not in self._backoff:
@@ -183,9 +191,8 @@ class Sender:
         if is_due:
             entry.last_run_at = entry.default_now()
         else:
-            self._plans[name] = _Plan(
-                stored, now + (wait - EARLY if wait > EARLY else wait or EARLY)
-            )
+            planned = now + (wait - EARLY if wait > EARLY else wait or EARLY)
+            self._plans[name] = _Plan(stored, self._next_question(name, planned))
         return is_due, evolve(state, begun=last_run_ms(entry), next=to_ms(now + wait))
 
     def _send(self, name: str, stored: Stored, state: State, due: int, number: int) -> None:

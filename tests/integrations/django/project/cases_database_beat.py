@@ -24,7 +24,7 @@ from tests.integrations.django.project.beat_support import (
 )
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.clock import JobClock
-from uring.integrations.celery.database import DatabaseScheduler, election
+from uring.integrations.celery.database import DatabaseScheduler, election, scheduler
 from uring.integrations.celery.database.rows import LastRun, OutdatedEntry, RowEntry, install
 from uring.integrations.django import client
 
@@ -148,6 +148,14 @@ class DatabaseBeatTests(DatabaseBeatTestCase):
         self.start()
         self.assertEqual(self.names(), ["good"])
         self.assertIn("'bad'", problems())
+
+    def test_entry_that_overestimates_its_delay_is_asked_again(self):
+        self.enterContext(mock.patch.object(scheduler, "ASK_SECONDS", 0.05))
+        add_row("a")
+        with mock.patch.object(RowEntry, "is_due", return_value=(False, 3600)) as is_due:
+            self.start()
+            wait_until(lambda: is_due.call_count > 2)
+        wait_until(lambda: self.sent)
 
     def test_invalid_entry_of_beat_schedule_is_reported(self):
         self.start(beat_schedule={"bad": {"task": "bad"}})

@@ -32,6 +32,8 @@ RELOAD_SECONDS = 0.05
 FRESH_SECONDS = 1.0
 """A beat that is elected this soon after loading the rows does not load them again."""
 BACKOFF_MAX_SECONDS = 30.0
+ASK_SECONDS = 300.0
+"""How often each entry is asked.  Older versions of Celery misjudge delays across DST changes."""
 _OUTAGES = (db.OperationalError, db.InterfaceError)
 
 log = logging.getLogger("celery.beat")
@@ -206,7 +208,8 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         except OutdatedEntry:  # for example, the previous beat has recorded a task late
             self._is_stale = True
             return RELOAD_SECONDS
-        return min(wait, self.max_interval) if self._recorder.is_behind(entries[name]) else wait
+        is_behind = self._recorder.is_behind(entries[name])
+        return min(wait, self.max_interval if is_behind else ASK_SECONDS)
 
     def _send_if_due(self, term: Term, entries: dict[str, RowEntry], name: str) -> float:
         entry = entries[name]
