@@ -44,7 +44,7 @@ def run_during_advance(app: Celery[Any], timers: Timers) -> None:
 @contextmanager
 def _inline_worker() -> Iterator[Callable[[float], None]]:
     """Yield a function that runs the next due task in the test's own thread and transaction."""
-    calls = SimpleQueue[tuple[Celery[Any], Run, Future[None]]]()
+    calls: SimpleQueue[tuple[Celery[Any], Run, Future[None]]] = SimpleQueue()
 
     def hand_over(app: Celery[Any], run: Run) -> None:
         done = Future[None]()

@@ -39,6 +39,15 @@ class DelayedTests(ThreadsTestCase):
     def test_changes_commit_through_the_outbox(self):
         self.assertEqual(self.change_in_transactions(World().app({})), 2)
 
+    def test_unless_waiting_keeps_a_waiting_task_through_the_outbox(self):
+        task = World().app({}).signature("remind")
+        task_id = send_later(task, name="a", after=3600)
+        with transaction.atomic():
+            for name in "ab":
+                self.assertIsNone(send_later(task, name=name, after=60, replace="unless_waiting"))
+        wait_until(lambda: "b" in waiting())
+        self.assertEqual(client.timers("celery.shop.delayed-tasks").get("a").data["id"], task_id)
+
     def test_settings_of_celery_for_the_same_cluster_use_the_outbox(self):
         endpoints = os.environ["URING_ENDPOINTS"]
         with override_settings(URING={"ENDPOINTS": endpoints}):
