@@ -88,6 +88,20 @@ class OutageTests(JobTestCase):
             self.run_timers()
         self.assertEqual((self.effects(), self.outcomes()), (["a"], ["interrupted", "succeeded"]))
 
+    def test_connection_lost_at_the_final_flush_is_no_failure(self):
+        is_doomed = threading.local()
+
+        @self.timers.handler()
+        def job(run, session):
+            self.work(run, session)
+            is_doomed.value = run.attempt == 1
+
+        self.timers.set(None, "a", after=0)
+        self.fail_while("before_cursor_execute", lambda: vars(is_doomed).pop("value", False))
+        with self.assertLogs("uring"):
+            self.run_timers()
+        self.assertEqual((self.effects(), self.outcomes()), (["a"], ["interrupted", "succeeded"]))
+
     def test_duplicate_run_is_shown_as_skipped(self):
         self.timers.handler()(self.work)
         self.timers.set(None, "a", after=0)
@@ -209,15 +223,24 @@ class ScopedSessionTests(JobTestCase):
         asyncio.run(main())
         self.assertEqual(self.effects(), ["report"])
 
-    def test_flask_job_has_an_application_context(self):
+    def test_flask_job_has_its_session_in_every_application_context(self):
         app = flask.Flask("shop")
         app.config["SQLALCHEMY_DATABASE_URI"] = self.url
         db = SQLAlchemy(app)
         self.use(db.session)
-        self.timers.handler()(lambda run, _: db.session.add(Effect(text=flask.current_app.name)))
-        with app.app_context():
+
+        @self.timers.handler(retries=1, backoff=(0, 0))
+        def job(run, session):
+            db.session.add(Effect(text=flask.current_app.name))
+            with app.app_context():
+                db.session.add(Effect(text="nested"))
+                db.session.commit()
+            if run.attempt == 1:
+                raise OSError
+
+        with self.assertLogs("uring"), app.app_context():
             self.addCleanup(db.engine.dispose)
             self.timers.set(db.session, "a", after=0)
             db.session.commit()
             self.run_timers()
-        self.assertEqual(self.effects(), ["shop"])
+        self.assertEqual(self.effects(), ["shop", "nested"])

@@ -96,6 +96,7 @@ class AtomicJob:
                 with self._unless_superseded():
                     result = _call(job)
                     self._has_returned = True
+                    connection.flush()
                     self._record_hooks(transaction)
                 if not self.is_local:
                     confirm(backend, run)
@@ -142,7 +143,10 @@ class AtomicJob:
         run = self.run
         # After an error in raw SQL, PostgreSQL's COMMIT would silently roll back.
         if not fences.is_recorded(self._key, run.id, transaction):
-            raise self.connection.TransactionError("the job has rolled back its own transaction")
+            raise self.connection.TransactionError(
+                "the job has rolled back its own transaction; to recover from a database "
+                "error, use a savepoint"
+            )
         if self.connection.has_required_hooks():
             mark = partial(fences.mark_run, self._key, run.id, run.token)
             mark(HOOKS)

@@ -58,6 +58,9 @@ class Connection(ABC):
     def discard(self) -> None:
         """Close the connection, instead of keeping it or returning it to a pool."""
 
+    def flush(self) -> None:  # noqa: B027
+        """Send the changes that an ORM has kept in memory."""
+
     def has_required_hooks(self) -> bool:
         """Return whether there is a pending commit hook whose failure would fail the job."""
         return False

@@ -78,6 +78,9 @@ class SessionConnection(Connection):
     def on_commit(self, hook: Callable[[], object]) -> None:
         CommitHooks.add(self._session, hook, hook)
 
+    def flush(self) -> None:
+        self._session.flush()
+
     def driver(self) -> Any:
         return connection_of(self._session).connection.driver_connection
 

@@ -125,11 +125,9 @@ class Jobs:
         try:
             with as_scoped_session(backend.given_sessions, given, session):
                 end_preparation(run)
-                result = backend.finish_job(job.function(run, given))
+                return backend.finish_job(job.function(run, given))
         finally:
             event.remove(session, "before_commit", _refuse_commit)
-        session.flush()
-        return result
 
 
 def _refuse_commit(session: Session) -> None:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Any
+from typing import Any, cast
 
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session
@@ -65,7 +66,8 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
     # Closing is part of ``remove()``, after which the scope gets a new session.
     vars(session)["close"] = session.flush
     try:
-        yield
+        with _also_in_nested_contexts(registry, given):
+            yield
         _refuse_lost_work(registry() if registry.has() else given, given)
     finally:
         del vars(session)["commit"]
@@ -76,6 +78,24 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
             registry.clear()
         else:
             registry.set(previous)
+
+
+def _also_in_nested_contexts(registry: Any, given: Any) -> AbstractContextManager[object]:
+    """Flask-SQLAlchemy has a session for each application context, and a job may open its own."""
+    flask = sys.modules.get("flask")
+    if flask is None or not flask.has_app_context() or not isinstance(given, Session):
+        return nullcontext()
+    thread = threading.get_ident()
+    application = flask.current_app._get_current_object()
+
+    def share_session(sender: object, **_: object) -> None:
+        if threading.get_ident() == thread:
+            registry.set(given)
+
+    return cast(
+        "AbstractContextManager[object]",
+        flask.appcontext_pushed.connected_to(share_session, application),
+    )
 
 
 def _refuse_lost_work(current: Any, given: Any) -> None:
