@@ -90,6 +90,11 @@ class PostgresTests(SqliteTests):
             self.wait_for_recovery()
         self.assertEqual(self.stored(), {"a": None})
 
+    def test_worker_starts_while_the_database_is_read_only(self):
+        self.make_connections_read_only()
+        with self.database:
+            self.wait_for_problem("read-only")
+
     def test_direct_change_does_not_overtake_a_row_in_a_read_only_database(self):
         self.leave_old_row()
         self.make_connections_read_only()

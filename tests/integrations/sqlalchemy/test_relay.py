@@ -1,5 +1,7 @@
 """What the relay applies, after interruptions and when several changes share a row."""
 
+import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import count, islice
 from threading import Event
 
@@ -11,21 +13,23 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp
 from uring.errors import DiskFull
+from uring.integrations.sql import outbox_fences
+from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key
 from uring.integrations.sql.outbox_table import OutboxTable, timer_digest
 from uring.integrations.sqlalchemy import Database
-from uring.recipes.timers import Record
+from uring.recipes.timers import Keys, Record
 
 UNLESS_WAITING = {"after": 60, "replace": "unless_waiting"}
 
 
+def fence_of(name):
+    return fence_key(Keys("reminders"), timer_digest("reminders", name))
+
+
 def neighbours(name, number):
     """Return the names of other timers with the same fence key."""
-
-    def fence(each):
-        return int(timer_digest("reminders", each)[:2], 16) % 64
-
     names = (f"other/{each}" for each in count())
-    return list(islice((each for each in names if fence(each) == fence(name)), number))
+    return list(islice((each for each in names if fence_of(each) == fence_of(name)), number))
 
 
 @slow
@@ -62,6 +66,34 @@ class SqliteTests(OutboxTestCase):
             self.finish(name)
             sizes.append([len(each.value) for each in self.client.keys("timers/")])
         self.assertEqual(sizes, [sizes[0]] * 5)
+
+    def test_receipts_of_other_databases_expire(self):
+        def foreign(age_days):
+            return Receipt("f" * 64, f"{age_days} days", 0, "other", now - age_days * 86_400_000)
+
+        now = int(time.time() * 1000)
+        key = fence_of("a")
+        self.client.txn(then=[Fence(key, 0, (foreign(8), foreign(6)), False).touch()])
+        self.commit(self.timers.set, "a", after=60)
+        receipts = Fence.of(key, self.client.look(key)).receipts
+        self.assertEqual(receipts[:-1], (foreign(6),))
+
+    def test_change_waits_while_its_fence_has_no_room_for_a_receipt(self):
+        self.patch(outbox_fences, "RECEIPTS_MAX", 1)
+        (other,) = neighbours("a", 1)
+        self.leave_behind(self.timers.set, "a", after=60)
+        self.relay_and_die()
+        self.finish("a")
+        self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        self.commit(self.timers.set, other, after=60)
+        self.assertEqual(self.stored(), {})
+        self.relay()
+        self.assertEqual(self.stored(), {other: None})
+
+    def test_concurrent_direct_changes_of_one_timer_all_succeed(self):
+        with ThreadPoolExecutor(4) as threads:
+            list(threads.map(lambda _: self.timers.set(None, "a", after=60), range(20)))
+        self.assertEqual(self.stored(), {"a": None})
 
     def test_relayed_cancellation_does_not_skip_a_later_timer(self):
         ran = []

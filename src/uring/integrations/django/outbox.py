@@ -92,35 +92,41 @@ def change_timers(
             f"run manage.py migrate --database {chosen.alias}"
         )
     _warn_once(f"changes to the timers {timers!r} can be lost after they are committed: {reason}")
-    change_on_commit(waiting, directly)
+    change_on_commit(waiting, partial(directly, is_committed=True))
     return None
 
 
 def _change_directly(
-    timers: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
+    timers: str,
+    using: str | None,
+    rows: Sequence[Row],
+    change: Callable[[], T],
+    is_committed: bool = False,
 ) -> T:
     for alias in outbox_databases(using):
         outbox = Outbox(DjangoBackend(alias))
         with borrowed(alias):
-            if (access := _access(timers, alias)) is not None:
+            if (access := _access(timers, alias, is_committed)) is not None:
                 call_in_thread(alias, partial(outbox.supersede, timers, rows, access))
     return change()
 
 
-def _access(timers: str, alias: str) -> Access | None:
+def _access(timers: str, alias: str, is_committed: bool) -> Access | None:
     """Return the access to a database's outbox, or None to change the timers without it."""
     may_have_outbox = _has_outbox.get(alias, True)
     seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
         access = call_in_thread(alias, partial(_read_access, alias), seconds)
-    except NoAnswer:
-        if not may_have_outbox:
-            return None
-        raise Unavailable(
-            f"the database {alias!r} does not answer, and its outbox may have an earlier change of "
-            "the timer; if it is not used for timers, name the right one with timers(using=...)"
-        ) from None
     except Exception as error:  # also in a test without databases
+        if isinstance(error, NoAnswer) and not may_have_outbox:
+            return None
+        # After a commit, an error would lose the change.
+        if isinstance(error, NoAnswer) and not is_committed:
+            raise Unavailable(
+                f"the database {alias!r} does not answer, and its outbox may have an earlier "
+                "change of the timer; if it is not used for timers, name the right one with "
+                "timers(using=...)"
+            ) from None
         _warn_once(
             f"the timers {timers!r} are being changed without checking the outbox of the "
             f"database {alias!r}, which cannot be read: {type(error).__name__}"

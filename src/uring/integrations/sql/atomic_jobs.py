@@ -21,9 +21,10 @@ from uring.integrations.sql.backend import Backend, Connection, core_of
 from uring.integrations.sql.database_errors import is_conflict, is_outage
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, confirm, require_held
 from uring.integrations.sql.outbox import Outbox
-from uring.integrations.sql.outbox_table import has_table, timer_digest
+from uring.integrations.sql.outbox_table import timer_digest
 from uring.integrations.sql.preparation import mark_skipped
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 from uring.recipes.schedules.keys import STATE
 from uring.recipes.timers import Keys

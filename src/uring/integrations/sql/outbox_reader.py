@@ -7,7 +7,8 @@ from concurrent.futures import Future
 from queue import Empty, SimpleQueue
 
 from uring.integrations.sql.backend import Backend
-from uring.integrations.sql.outbox_table import Row, has_table, read_rows
+from uring.integrations.sql.outbox_table import Row, read_rows
+from uring.integrations.sql.table_access import has_table
 
 WAIT_SECONDS = 3.0
 """How long a job waits for the database before it starts without an answer."""

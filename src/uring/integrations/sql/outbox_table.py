@@ -33,19 +33,6 @@ from uring.integrations.sql.table_access import (
     use_shared_table,
 )
 
-__all__ = [
-    "BATCH_ROWS",
-    "CLAIM_SECONDS",
-    "Backlog",
-    "Claim",
-    "OutboxTable",
-    "Row",
-    "has_table",
-    "read_rows",
-    "timer_digest",
-    "write_rows",
-]
-
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3
 """How long other relays skip a row that one relay has claimed.  Claims only avoid duplicate work;

@@ -32,9 +32,13 @@ class _Found(NamedTuple):
     """Whether other schemas have a table of the same name."""
 
 
+def table_access(connection: Connection, table: str) -> Access:
+    """Return what ``connection`` can do with ``table``, without aborting its transaction."""
+    return _find(connection, table).access
+
+
 def has_table(connection: Connection, table: str) -> bool:
-    """Return whether ``connection`` can write to ``table``, without aborting its transaction."""
-    return _find(connection, table).access is Access.WRITABLE
+    return table_access(connection, table) is Access.WRITABLE
 
 
 def use_shared_table(backend: Backend, connection: Connection) -> None:

@@ -19,7 +19,7 @@ from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import Row
-from uring.integrations.sql.table_access import database_identity, has_table
+from uring.integrations.sql.table_access import Access, database_identity, table_access
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
@@ -85,7 +85,8 @@ class Core:
     def check_tables(self) -> None:
         with self.backend.connect() as connection:
             for table in connection.fence_table, connection.outbox_table:
-                if not has_table(connection, table):
+                # A read-only database is usually in a failover, which the worker outlasts.
+                if table_access(connection, table) in (Access.MISSING, Access.FORBIDDEN):
                     raise _missing(table)
 
     def _change(

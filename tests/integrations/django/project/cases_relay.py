@@ -67,6 +67,17 @@ class RelayTests(cases_outbox.OutboxTestCase):
         timers("reminders", using="default").set("b", after=60)
         self.assertEqual(stored(), {"b": None})
 
+    def test_silent_database_does_not_lose_a_committed_change_that_bypasses_the_outbox(self):
+        self.silence_other_database()
+        with (
+            override_settings(URING=settings.URING | {"TIMEOUT": 1}),
+            self.assertLogs("uring.django", "WARNING"),
+        ):
+            self.in_thread(
+                commit, lambda: timers("reminders", using="other").set("a", after=60)
+            ).result()
+        self.assertEqual(stored(), {"a": None})
+
     def test_silent_database_without_an_outbox_is_skipped(self):
         with connections["other"].cursor() as cursor:
             cursor.execute("ALTER TABLE uring_outbox RENAME TO hidden")
