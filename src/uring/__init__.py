@@ -4,7 +4,7 @@ It provides locks, elections, schedules, watched settings and partitions of work
 :mod:`uring.client`.
 """
 
-__version__ = "0.5.1"
+__version__ = "0.6.0"
 
 TYPE_CHECKING = False  # importing ``typing`` would slow down every command
 if not TYPE_CHECKING:  # or type checkers would accept any name
