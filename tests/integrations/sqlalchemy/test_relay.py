@@ -67,13 +67,28 @@ class SqliteTests(OutboxTestCase):
             sizes.append([len(each.value) for each in self.client.keys("timers/")])
         self.assertEqual(sizes, [sizes[0]] * 5)
 
+    def test_direct_change_interrupts_a_relay_with_more_rows_for_the_same_fence(self):
+        def delete_and_interfere(table, rows):
+            interfering.restore()
+            deleted = table.delete(rows)
+            self.sql("DELETE FROM uring_outbox")  # as by a relay of 0.5, which leaves no receipt
+            for name in names:
+                self.timers.cancel(None, name)
+            return deleted
+
+        names = "a", *neighbours("a", 1)
+        self.leave_behind(self.timers.set_many, {name: {"after": 60} for name in names})
+        interfering = self.patch(OutboxTable, "delete", delete_and_interfere)
+        self.relay()
+        self.assertEqual(self.stored(), {})
+
     def test_receipts_of_other_databases_expire(self):
         def foreign(age_days):
             return Receipt("f" * 64, f"{age_days} days", 0, "other", now - age_days * 86_400_000)
 
         now = int(time.time() * 1000)
         key = fence_of("a")
-        self.client.txn(then=[Fence(key, 0, (foreign(8), foreign(6)), False).touch()])
+        self.client.txn(then=[Fence(key, {}, (foreign(8), foreign(6))).store()])
         self.commit(self.timers.set, "a", after=60)
         receipts = Fence.of(key, self.client.look(key)).receipts
         self.assertEqual(receipts[:-1], (foreign(6),))

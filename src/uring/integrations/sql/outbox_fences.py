@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Self
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from uring.client.jobs.timers.changes import TimerChange
 from uring.client.key_calls import KeyCalls
@@ -45,35 +45,32 @@ class Receipt(Stored, frozen=True, array_like=True):
 
 class _Value(Stored, frozen=True):
     receipts: tuple[Receipt, ...]
+    continues: bool = False
 
 
 @frozen
 class Fence:
     key: str
-    revision: int
-    receipts: tuple[Receipt, ...]
-    is_of_older_release: bool
-    """Whether it was last written by 0.5, which stores a token without receipts."""
+    is_unchanged: dict[str, Any]
+    """The condition that nobody else has written to the key since."""
+    receipts: tuple[Receipt, ...] = ()
+    continues: bool = False
+    """Whether its last writer may apply more rows without reading them again."""
 
     @classmethod
     def of(cls, key: str, item: Item | None) -> Self:
         if item is None:
-            return cls(key, 0, (), False)
-        value = _Value.of(item)
-        return cls(key, item.revision, value.receipts if value else (), value is None)
-
-    @property
-    def is_unchanged(self) -> dict[str, Any]:
-        """The condition that nobody has written to the key since it was read."""
-        return compare(self.key, "revision", self.revision)
+            return cls(key, compare(key, "revision", 0))
+        value = _Value.of(item) or _Value((), continues=True)  # 0.5 stores only a token
+        return cls(key, compare(key, "revision", item.revision), value.receipts, value.continues)
 
     def unrelayed(self, row: Row) -> TimerChange | None:
         """Return the part of ``row`` that has no receipt.  None if there is none to decode."""
         numbers = [each.number for each in self.receipts if each.is_for(row)]
         return row.as_change(relayed=max(numbers, default=-1))
 
-    def store(self, new: Receipt, rows: Mapping[str, Row]) -> dict[str, Any] | None:
-        """Return the operation that adds a receipt, or None if there is no room for it.
+    def adding(self, new: Receipt, rows: Mapping[str, Row], continues: bool) -> Fence | None:
+        """Return the fence with a further receipt, or None if there is no room for it.
 
         ``rows`` are the rows with the receipts' digests, and must have been read after the fence.
         """
@@ -87,14 +84,16 @@ class Fence:
                 foreign.append(each)
         if len(needed) >= RECEIPTS_MAX:
             return None
-        return self._put([*foreign, *needed, new][-RECEIPTS_MAX:])
+        receipts = (*foreign, *needed, new)[-RECEIPTS_MAX:]
+        is_unchanged = compare(self.key, "value", _Value(receipts, continues).encode())
+        return Fence(self.key, is_unchanged, receipts, continues)
 
-    def touch(self) -> dict[str, Any]:
-        """Return an operation that changes the revision, and keeps the receipts."""
-        return self._put(self.receipts)
+    def store(self) -> dict[str, Any]:
+        return put_op(self.key, _Value(self.receipts, self.continues).encode())
 
-    def _put(self, receipts: Iterable[Receipt]) -> dict[str, Any]:
-        return put_op(self.key, _Value(tuple(receipts)).encode())
+    def interrupt(self) -> dict[str, Any]:
+        """Return an operation that rejects all relays in progress, and keeps the receipts."""
+        return evolve(self, continues=False).store()
 
 
 def fence_key(keys: Keys, digest: str) -> str:
@@ -120,10 +119,10 @@ async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCall
     fences = list((await read_fences(keys, wanted, calls)).values())
     for each in calls._tries("the outbox of the timers"):
         conditions = [fence.is_unchanged for fence in fences]
-        if (await each.txn(conditions, [fence.touch() for fence in fences])).succeeded:
+        if (await each.txn(conditions, [fence.interrupt() for fence in fences])).succeeded:
             return
         current = await read_fences(keys, [fence.key for fence in fences], each)
-        # Another writer has done the work, unless it is a relay of 0.5 that has more rows to apply.
-        fences = [it for it in current.values() if it in fences or it.is_of_older_release]
+        # Another writer has done the work, unless it is a relay that has more rows to apply.
+        fences = [it for it in current.values() if it in fences or it.continues]
         if not fences:
             return

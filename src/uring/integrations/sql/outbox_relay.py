@@ -11,10 +11,10 @@ cancelled.  No database lock is held during requests to the cluster.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol, TypeVar, cast
 
 from attrs import define, evolve, field
 
@@ -23,6 +23,7 @@ from uring.client.jobs.timers.changes import Changed, TimerChange, change_timers
 from uring.client.jobs.timers.history import store_keep
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull
+from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key, read_fences
 from uring.integrations.sql.outbox_table import Claim, OutboxTable, Row
 from uring.recipes.timers import Keys
@@ -73,44 +74,55 @@ class Relay:
         runtime = backend.context.runtime
         deadline = runtime.seconds() + self.seconds
         pause = _FIRST_PAUSE_SECONDS
-        while waiting:
-            # A transaction can write a key only once, so each round has one row for each fence.
-            heads = {fence_key(keys, digest): digest for digest in reversed(waiting)}
-            refused = self._round(keys, {digest: waiting[digest] for digest in heads.values()})
-            if runtime.seconds() > deadline:
-                refused = set()
-            for digest in set(heads.values()) - refused:
-                del waiting[digest]
-            if len(refused) == len(heads):
-                backend.wait(runtime.sleep(runtime.uniform(0, pause)))
-                pause = min(2 * pause, _PAUSE_SECONDS_MAX)
+        while True:
+            waiting = {row.digest: row.change_id for row in self._try(keys, waiting)}
+            if not waiting or runtime.seconds() > deadline:
+                return
+            backend.wait(runtime.sleep(runtime.uniform(0, pause)))
+            pause = min(2 * pause, _PAUSE_SECONDS_MAX)
 
-    def _round(self, keys: Keys, claimed: Mapping[str, str]) -> set[str]:
-        """Relay rows that have different fences, and return the digests of the refused ones."""
+    def _try(self, keys: Keys, claimed: Mapping[str, str]) -> list[Row]:
+        """Relay the rows, and return those whose fences another process has changed."""
         fences, rows = self._read(keys, claimed)
-        done = []
-        changes = {}
+        queues: dict[str, deque[tuple[Row, TimerChange]]] = defaultdict(deque)
+        relayed_before = []
         for row in _still_current(claimed, rows):
-            fence = fences[fence_key(keys, row.digest)]
-            if (series := row.series) is None:
+            key = fence_key(keys, row.digest)
+            if (change := fences[key].unrelayed(row)) is not None:
+                queues[key].append((row, change))
+            elif row.series is None:
                 self.undecodable.append(row)
-            elif (change := fence.unrelayed(row)) is None:
-                done.append(row)
             else:
-                receipt = self._receipt(row, series.last_number)
-                if (put := fence.store(receipt, rows)) is not None:
-                    changes[row] = evolve(change, conditions=[fence.is_unchanged], also=[put])
-        self._store_keep(keys, changes)
-        refused = set()
-        for row, result in zip(changes, self._change(keys, [*changes.values()]), strict=True):
-            if result.is_applied:
-                done.append(row)
-            else:
-                refused.add(row.digest)
-        if done:
-            self.applied += done
-            self.deleted += self.table.delete(done)
+                relayed_before.append(row)
+        self._delete(relayed_before, rows)
+        self._store_keep(keys, (row for queue in queues.values() for row, _ in queue))
+        refused = []
+        while queues:
+            # A transaction can write a key only once, so each round has one row for each fence.
+            changes = {}
+            for key, queue in queues.items():
+                row, change = queue.popleft()
+                before = fences[key]
+                if after := before.adding(self._receipt(row), rows, continues=bool(queue)):
+                    fences[key] = after
+                    conditions = [before.is_unchanged]
+                    changes[row] = evolve(change, conditions=conditions, also=[after.store()])
+            applied = []
+            for row, result in zip(changes, self._change(keys, [*changes.values()]), strict=True):
+                if result.is_applied:
+                    applied.append(row)
+                else:
+                    refused += [row, *(each for each, _ in queues.pop(fence_key(keys, row.digest)))]
+            self._delete(applied, rows)
+            queues = {key: queue for key, queue in queues.items() if queue}
         return refused
+
+    def _delete(self, applied: Sequence[Row], rows: dict[str, Row]) -> None:
+        """Delete rows from the table, and from ``rows`` so that their receipts are dropped."""
+        self.applied += applied
+        for digest in self.table.delete(applied) if applied else ():
+            self.deleted += 1
+            del rows[digest]
 
     def _cancel_without_receipts(self, keys: Keys, claimed: Mapping[str, str]) -> None:
         """Delete cancelled timers from a full cluster, which refuses to write their fences.
@@ -135,10 +147,11 @@ class Relay:
         named = {receipt.digest for fence in fences.values() for receipt in fence.receipts}
         return fences, {row.digest: row for row in self.table.read(sorted({*digests, *named}))}
 
-    def _receipt(self, row: Row, number: int) -> Receipt:
+    def _receipt(self, row: Row) -> Receipt:
+        series = cast("Series", row.series)
         self._database = self._database or self.table.identity()
         now = int(self.table.backend.context.runtime.wall_time() * 1000)
-        return Receipt(row.digest, row.series_id, number, self._database, now)
+        return Receipt(row.digest, series.id, series.last_number, self._database, now)
 
     def _change(self, keys: Keys, changes: Sequence[TimerChange]) -> list[Changed]:
         if not changes:

@@ -278,12 +278,13 @@ class OutboxTable:
             return []
         return self._claim(condition, "called + {now} - created")  # this clock may be wrong
 
-    def delete(self, rows: Collection[Row]) -> int:
-        """Delete ``rows``, skipping any that are locked or have changed, and return the count."""
+    def delete(self, rows: Collection[Row]) -> list[str]:
+        """Delete ``rows`` unless they are locked or have changed, and return their digests."""
         digests, parameters = sql_list("digest", [row.digest for row in rows])
         changes, more = sql_list("change", [row.change_id for row in rows])
         condition = f"digest IN {digests} AND change_id IN {changes}"
-        return len(self._write("DELETE FROM {table}", condition, **parameters, **more))
+        deleted = self._write("DELETE FROM {table}", condition, **parameters, **more)
+        return [each.digest for each in deleted]
 
     def _claim(self, condition: str, committed: str, **parameters: object) -> list[Claim]:
         update = (
