@@ -169,7 +169,8 @@ class Record(Stored, frozen=True):
         elif self.error is not None and self.attempts:  # it waits for its next retry
             return replace(self, start=now) if self.start > now else self
         elif self.failed_due is not None:
-            again = replace(self, due=self.failed_due, failed_due=None)._with_attempts(0)
+            earlier = replace(self, due=self.failed_due, failed_due=None, uncounted=0, snoozes=0)
+            again = earlier._with_attempts(0)
         else:
             return self
         return replace(again, start=now, failures=0, crashes=0, error=None, traceback=None)
