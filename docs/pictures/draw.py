@@ -213,11 +213,36 @@ def membership() -> Drawing:
     return it
 
 
+def jobs() -> Drawing:
+    """The states of a timer and of a scheduled run."""
+    it = Drawing("The states of a timer and of a scheduled run", 800, 430)
+    it.box(30, 130, 190, 90, "client", "waiting", "timer: one index entry", "schedule: no run key")
+    it.box(420, 130, 170, 90, "core", "running", "a claim, whose revision", "is the fencing token")
+    it.arrow((220, 152), (418, 152), words="claim")
+    it.arrow((420, 204), (222, 204), words="the run continues later")
+    it.box(420, 14, 170, 56, "node", "crashed", "no outcome is stored")
+    it.arrow((505, 130), (505, 72), words="the lease is gone")
+    it.arrow((420, 42), (125, 42), (125, 128), words="another worker records the crash")
+    it.box(420, 280, 170, 56, "plain", "the run is over")
+    it.arrow((505, 220), (505, 278))
+    it.text(497, 254, "succeeded, skipped, given up", "end")
+    it.arrow((590, 42), (700, 42), (700, 294), (592, 294))
+    it.text(700, 168, "last attempt, ran alone")
+    it.arrow((420, 308), (170, 308), (170, 222), words="recurring: the next due time")
+    it.box(250, 366, 130, 48, "disk", "given up", "one-off timer")
+    it.arrow((460, 336), (460, 390), (382, 390))
+    it.arrow((250, 390), (80, 390), (80, 222), words="retry()")
+    it.box(630, 366, 130, 48, "disk", "deleted", "one-off timer")
+    it.arrow((550, 336), (550, 390), (628, 390))
+    return it
+
+
 PICTURES = {
     "overview.svg": overview,
     "packages.svg": packages,
     "put.svg": put,
     "membership.svg": membership,
+    "jobs.svg": jobs,
 }
 
 
