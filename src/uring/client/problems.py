@@ -8,12 +8,15 @@ from typing import TYPE_CHECKING
 from uring.client.context import process_name
 from uring.client.session import Session
 from uring.recipes.problems import PREFIX, PROBLEMS_MAX, TEXT_LENGTH, ProcessProblems, Report
+from uring.runtime.base import Cancellable
 
 if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
 
 LOG_SECONDS = 60.0
 """How often a problem that keeps being reported is logged again."""
+LINGER_SECONDS = 10.0
+"""How long a lapsing problem outlasts the expected next try."""
 TTL = 10.0
 """How long the doctor still shows the problems of a process that has died."""
 
@@ -64,6 +67,30 @@ class Problem:
             self._logged_at = -math.inf
             self._context.runtime.log.info("{subject} has recovered", subject=self._subject)
             board.change(self, None)
+
+
+class LapsingProblem:
+    """A problem that also ends unless it is reported again.  Use it only in the event loop.
+
+    This is for work that may never be tried again here, such as a run that another worker takes.
+    """
+
+    def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
+        self._runtime = context.runtime
+        self._problem = Problem(context, subject, grace)
+        self._timer: Cancellable | None = None
+
+    def report(self, text: str, next_try_in: float = 0.0, is_certain: bool = False) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._runtime.call_later(next_try_in + LINGER_SECONDS, self.resolve)
+        self._problem.report(text, is_certain=is_certain)
+
+    def resolve(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+            self._problem.resolve()
 
 
 def reported_problems(state: LoopState) -> list[str]:

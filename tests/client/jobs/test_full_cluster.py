@@ -33,6 +33,14 @@ class FullClusterTests(TimersTestCase):
         self.clock.run_for(3)
         self.assertEqual([each.name for each in self.done(self.timers.list())], ["b"])
 
+    def test_report_ends_when_the_worker_has_nothing_more_to_store(self):
+        worker = self.worker(seconds=2)
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        self.engine.is_full = True
+        self.clock.run_for(15)
+        self.assertEqual((self.done(self.timers.list()), worker.client.health().problems), ([], []))
+
     def test_worker_reports_that_it_cannot_start_runs(self):
         worker = self.worker()
         self.set("a", after=2)

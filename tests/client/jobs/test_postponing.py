@@ -5,10 +5,11 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.python.failure import Failure
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
-from uring.client import GiveUp, RateLimited, Snooze
+from uring.client import GiveUp, RateLimited, Snooze, problems
 from uring.client.jobs import stalls
 from uring.client.jobs.backoff import check_backoff
 from uring.client.jobs.results import RolledBack
+from uring.integrations.sql.preparation import begin_commit, begin_preparation, end_preparation
 
 
 class ScriptedTestCase(TimersTestCase):
@@ -118,6 +119,28 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(6)
         self.assertEqual(self.outcomes(), ["succeeded"])
 
+    def test_time_limit_starts_when_the_job_is_called(self):
+        async def act(run):
+            begin_preparation(run)
+            await run._runtime.sleep(1.5)
+            end_preparation(run)
+            await run._runtime.sleep(1.5)
+
+        self.act = act
+        self.start(time_limit=2)
+        self.clock.run_for(6)
+        self.assertEqual(self.outcomes(), ["succeeded"])
+
+    def test_commit_that_exceeds_the_time_limit_is_no_failure(self):
+        async def act(run):
+            begin_commit(run)
+            await run._runtime.sleep(100 if run.attempt == 1 else 0)
+
+        self.act = act
+        self.start(time_limit=2)
+        self.clock.run_for(6)
+        self.assertEqual(self.outcomes(), ["interrupted", "succeeded"])
+
     def test_preparation_that_hangs_is_reported(self):
         async def act(run):
             run._is_preparing = True
@@ -135,7 +158,7 @@ class TimerTests(ScriptedTestCase):
         self.start(max_attempts=1)
         self.clock.run_for(14)
         self.assertIn("keeps starting again", self.problems()[0])
-        self.clock.run_for(stalls.LINGER_SECONDS + 2)
+        self.clock.run_for(problems.LINGER_SECONDS + 2)
         self.assertEqual(self.outcomes(), ["interrupted"] * 7 + ["succeeded"])
         self.assertEqual((self.runs[-1], self.problems()), ((8, 15), []))
 

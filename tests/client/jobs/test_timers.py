@@ -10,7 +10,7 @@ from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import PAGE
 from uring.keyspace.commands import Compact
 from uring.recipes.due_times import Timetable
-from uring.recipes.timers import ClaimInfo, Keys, Record
+from uring.recipes.timers import ClaimInfo, Entry, Keys, Record
 
 KEYS = Keys("set")
 
@@ -207,3 +207,12 @@ class RunningTests(TimersTestCase):
         self.clock.run_for(10)
         self.assertEqual((self.attempts("a"), self.attempts("b")), ([(1, 5)], [(2, 0)]))
         self.assertEqual(self.stored(), [KEYS.due + "x"])
+
+
+class StaleIndexTests(TimersTestCase):
+    def test_stale_entry_that_falls_due_during_a_run_is_removed_afterwards(self):
+        self.worker(seconds=3)
+        self.set("a", after=0)
+        self.put(KEYS.due_key("a", 1000), Entry("overwritten").encode())
+        self.clock.run_for(6)
+        self.assertEqual((len(self.starts), self.stored()), (1, []))

@@ -10,7 +10,7 @@ from attrs import define
 
 from uring.client.errors import is_transient, parsing
 from uring.client.key_calls import KeyCalls
-from uring.client.problems import Problem
+from uring.client.problems import LapsingProblem
 from uring.client.results import Item, parse_item
 from uring.client.transactions import get_op, holds
 from uring.client.transport.commands import Command
@@ -66,7 +66,9 @@ class _RepeatableCalls(KeyCalls):
 class Writer:
     """Sends one transaction at a time, and collects new writes for the next transaction."""
 
-    def __init__(self, calls: KeyCalls, runtime: Runtime, no_space: Problem | None = None) -> None:
+    def __init__(
+        self, calls: KeyCalls, runtime: Runtime, no_space: LapsingProblem | None = None
+    ) -> None:
         self._calls = calls
         self._runtime = runtime
         self._no_space = no_space

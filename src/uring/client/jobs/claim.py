@@ -15,7 +15,7 @@ from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import Outcome, Writer
 from uring.client.jobs.clock import JobClock
 from uring.client.lease_renewal import HeldLease
-from uring.client.problems import Problem
+from uring.client.problems import LapsingProblem, Problem
 from uring.client.results import Item
 from uring.client.session import Session
 from uring.client.transactions import compare, delete_op, put_op, without_keys
@@ -34,7 +34,7 @@ class JobSession(Session):
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
-        self._no_space = Problem(context, f"the worker in {folder}")
+        self._no_space = LapsingProblem(context, f"the worker in {folder}")
         self.writer = Writer(self.calls, self.runtime, self._no_space)
         self._unregistered = Problem(context, f"the worker in {folder}")
         self.clock = JobClock(context, self.publish_soon)

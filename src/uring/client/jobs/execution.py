@@ -7,7 +7,7 @@ import math
 import os
 import signal
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
@@ -102,7 +102,8 @@ class Job:
             if self._is_interrupted:
                 run._lose("its process is stopping")
             began = self._runtime.seconds()
-            run._deadline = began + (self.options.time_limit or math.inf)
+            run._time_limit = self.options.time_limit or math.inf
+            run._start_clock()
             self.stalls.watch(run)
             call = self._runtime.start(self._call(run), run._returned)
             await self._wait(run, call)
@@ -149,22 +150,27 @@ class Job:
 
     async def _wait(self, run: Run, call: Task[Any]) -> None:
         """Wait until the job has ended, or is stuck.  Cancel it when the run is lost."""
-        lease, limit, kills = run._lease, self.options.time_limit, self.options.kills
-        assert lease is not None
-        # The witness can also end a process whose event loop is blocked.
-        latest = (limit or 0) + GRACE_SECONDS + RECORD_SECONDS
-        with lease.killed_after(latest) if kills and limit else nullcontext():
-            while not call.is_done and run._loss is None:
+        assert run._lease is not None
+        while not call.is_done and run._loss is None:
+            with self._killed_if_stuck(run):  # the deadline moves once the job has been prepared
                 await run._changed.wait(self._until(run._deadline))
-                if not call.is_done:
-                    run._check()
-            if call.is_done:
-                return
+            if not call.is_done:
+                run._check()
+        if call.is_done:
+            return
+        with self._killed_if_stuck(run):
             call.cancel()
             grace = self._until(run._deadline + GRACE_SECONDS)
-            if kills and not run._is_overdue:  # before the lease can end
-                grace = lease.ttl * MARGIN / 2
+            if self.options.kills and not run._is_overdue:  # before the lease can end
+                grace = run._lease.ttl * MARGIN / 2
             await call.wait(grace)
+
+    def _killed_if_stuck(self, run: Run) -> AbstractContextManager[None]:
+        """Have the witness enforce ``on_stuck``, even if the event loop is blocked."""
+        if not self.options.kills or run._lease is None or run._deadline == math.inf:
+            return nullcontext()
+        latest = run._deadline + GRACE_SECONDS + RECORD_SECONDS
+        return run._lease.killed_after(latest - self._runtime.seconds())
 
     def _until(self, time: float) -> float | None:
         return None if time == math.inf else max(0.0, time - self._runtime.seconds())
@@ -216,7 +222,10 @@ class Job:
             self.stalls.block(run, str(reason))
             return Result(seconds, None, retry_in=_ms(FIRST_PAUSE_SECONDS), is_blocked=True)
         self.stalls.unblock()
-        if run._is_overdue:
+        if run._is_overdue and run._is_committing:
+            error = RolledBack(FIRST_PAUSE_SECONDS)
+            error.__cause__ = TimeoutError("the commit has exceeded the time limit")
+        if run._is_overdue and not run._is_committing:
             runtime.log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
             failure = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", exits)
         elif (request := postponement(error)) is not None:

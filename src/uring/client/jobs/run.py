@@ -54,12 +54,15 @@ class Run(FencedKey):
     """Whether this is the last attempt.  If True, the run will not be retried if it fails."""
     _threads: InThread | None = None
     _deadline: float = field(default=math.inf, init=False)
+    _time_limit: float = field(default=math.inf, init=False)
     _is_overdue: bool = field(default=False, init=False)
     """Whether the run was lost by its time limit."""
     _has_ended: bool = field(default=False, init=False)
     _is_preparing: bool = field(default=False, init=False)
     """Whether an integration has yet to call the user's function.  A fault in that time, such as a
     database outage, does not count against the job."""
+    _is_committing: bool = field(default=False, init=False)
+    """Whether the user's function has returned, and an integration is committing its work."""
     _is_skipped: bool = field(default=False, init=False)
     """Whether an integration has found that the run is a duplicate, or was cancelled."""
     _is_failure_logged: bool = field(default=False, init=False)
@@ -123,6 +126,10 @@ class Run(FencedKey):
 
     def _start_thread(self, work: Callable[[], None]) -> None:
         (self._threads or super()._start_thread)(work)
+
+    def _start_clock(self) -> None:
+        """Give the job its whole time limit from now on."""
+        self._deadline = self._runtime.seconds() + self._time_limit
 
     def _check(self) -> None:
         if self._loss is None and self._runtime.seconds() >= self._deadline:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from uring.client.jobs.run import RUN, Run
-from uring.client.problems import Problem
+from uring.client.problems import LapsingProblem
 from uring.runtime.base import Cancellable
 
 if TYPE_CHECKING:
@@ -17,8 +17,6 @@ PAUSE_SECONDS_MAX = 5.0
 """The exponential backoff of a worker whose job cannot be called."""
 SLOW_SECONDS = 10.0
 """How long the preparation of an attempt may take before it is reported."""
-LINGER_SECONDS = 10.0
-"""How long a problem outlasts the expected next try, which another worker may have made."""
 RESTARTS_MAX = 5
 """How often a run may start again from the top before it is reported."""
 LOGGED_SNOOZES = (100, 1000, 10_000, 100_000)
@@ -32,8 +30,8 @@ class Stalls:
         self._on_resume = on_resume
         subject = f"the job of {title}"
         # One stale connection in a pool is no problem.
-        self._blocked = _Lapsing(context, subject, grace=3 * FIRST_PAUSE_SECONDS)
-        self._looping = _Lapsing(context, subject)
+        self._blocked = LapsingProblem(context, subject, grace=3 * FIRST_PAUSE_SECONDS)
+        self._looping = LapsingProblem(context, subject)
         self._pause: Cancellable | None = None
         self._pause_seconds = 0.0
         self._began: dict[Run, float] = {}
@@ -105,24 +103,3 @@ class Stalls:
         """Report a run that keeps losing its work, and starts again after ``seconds``."""
         if restarts >= RESTARTS_MAX:
             self._looping.report(f"keeps starting again in {run.title}: {reason}", seconds)
-
-
-class _Lapsing:
-    """A problem that resolves itself unless it is reported again, since the run can move away."""
-
-    def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
-        self._runtime = context.runtime
-        self._problem = Problem(context, subject, grace)
-        self._timer: Cancellable | None = None
-
-    def report(self, text: str, next_try_in: float, is_certain: bool = False) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = self._runtime.call_later(next_try_in + LINGER_SECONDS, self.resolve)
-        self._problem.report(text, is_certain=is_certain)
-
-    def resolve(self) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-            self._problem.resolve()

@@ -7,13 +7,12 @@ the job's timer was cancelled or replaced.
 from __future__ import annotations
 
 import inspect
-import random
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
-from attrs import define, field
+from attrs import frozen
 
 from uring.client.jobs.results import RolledBack
 from uring.client.jobs.retry_options import GiveUp, Snooze
@@ -22,7 +21,7 @@ from uring.integrations.sql.database_errors import is_conflict, is_outage
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, confirm, require_held
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import timer_digest
-from uring.integrations.sql.preparation import mark_skipped
+from uring.integrations.sql.preparation import begin_commit, mark_skipped
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
@@ -40,7 +39,7 @@ class UnfinishedHooks(GiveUp):
     """An earlier attempt committed, but one of its ``on_commit`` hooks did not complete."""
 
 
-@define
+@frozen
 class AtomicJob:
     """One attempt of an atomic job.  ``is_local`` is True for a test run without a cluster."""
 
@@ -48,7 +47,6 @@ class AtomicJob:
     connection: Connection
     run: Run
     is_local: bool
-    _has_returned: bool = field(default=False, init=False)
 
     @property
     def _key(self) -> str:
@@ -71,13 +69,13 @@ class AtomicJob:
             if self.is_local or core_of(self.run)._is_preparing or not self._is_innocent(error):
                 raise
             longest = min(RETRY_SECONDS * 2 ** min(self.run.attempt, 16), RETRY_SECONDS_MAX)
-            raise RolledBack(random.uniform(longest / 2, longest)) from error
+            raise RolledBack(self.backend.context.runtime.uniform(longest / 2, longest)) from error
 
     def _is_innocent(self, error: Exception) -> bool:
         """Return whether the job was called, but is not to blame for ``error``."""
         if isinstance(error, GiveUp | Snooze):
             return False
-        return is_conflict(error) or (self._has_returned and is_outage(error))
+        return is_conflict(error) or (core_of(self.run)._is_committing and is_outage(error))
 
     def _call_once(self, job: Callable[[], object]) -> Any:
         backend, connection, run = self.backend, self.connection, self.run
@@ -96,7 +94,7 @@ class AtomicJob:
                     return None
                 with self._unless_superseded():
                     result = _call(job)
-                    self._has_returned = True
+                    begin_commit(run)
                     connection.flush()
                     self._record_hooks(transaction)
                 if not self.is_local:

@@ -106,7 +106,7 @@ class Fences:
     def check_token(self, lock: Holder) -> None:
         """Lock the fence row and store ``lock``'s token, or raise LockLost if it is outdated."""
         is_proven = self.connection.update(
-            f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day()} "
+            f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day(self.backend)} "
             "WHERE digest = :digest AND run = '' AND token <= :token",
             digest=digest_of(f"{LOCK} {lock.name}"),
             token=lock.token,
@@ -115,7 +115,8 @@ class Fences:
             update = "DO UPDATE SET token = excluded.token, used = excluded.used"
             self._insert(LOCK, lock.name, "", lock.token, f"ON CONFLICT (digest, run) {update}")
             confirm(self.backend, lock)
-            self._clean_up_later(LOCK)
+            if self._has_old_locks():  # or each test that captures commit hooks would see one more
+                self._clean_up_later(LOCK)
         require_held(lock)
 
     def record_run(self, key: str, run_id: str, token: int) -> int | None:
@@ -154,7 +155,7 @@ class Fences:
     def _insert(self, kind: str, key: str, run_id: str, token: int, ending: str) -> list[Any]:
         return self.connection.execute(
             f'INSERT INTO {self.connection.fence_table} (kind, "key", digest, run, token, used) '
-            f"VALUES (:kind, :key, :digest, :run, :token, {_day()}) {ending}",
+            f"VALUES (:kind, :key, :digest, :run, :token, {_day(self.backend)}) {ending}",
             kind=kind,
             key=quoted(key),
             digest=digest_of(f"{kind} {key}"),
@@ -162,14 +163,20 @@ class Fences:
             token=token,
         )
 
+    def _has_old_locks(self) -> bool:
+        is_old = f"used < {_day(self.backend, self.backend.keep_days)}"
+        select = f"SELECT 1 FROM {self.connection.fence_table} WHERE kind = '{LOCK}' AND {is_old}"
+        return bool(self.connection.execute(f"{select} ORDER BY used LIMIT 1"))
+
     def _clean_up_later(self, *kinds: str) -> None:
         """Delete old rows after the commit, so the transaction touches no rows of other names."""
         self.connection.on_commit(partial(_clean_up, self.backend, kinds))
 
 
-def _day(days_ago: int = 0) -> str:
+def _day(backend: Backend, days_ago: int = 0) -> str:
     """Return a date as a literal, because the drivers disagree about the type of a parameter."""
-    return f"'{datetime.now(UTC).date() - timedelta(days_ago)}'"
+    today = datetime.fromtimestamp(backend.context.runtime.wall_time(), UTC).date()
+    return f"'{today - timedelta(days_ago)}'"
 
 
 def _clean_up(backend: Backend, kinds: tuple[str, ...]) -> None:
@@ -183,7 +190,7 @@ def _clean_up(backend: Backend, kinds: tuple[str, ...]) -> None:
 
 
 def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
-    is_old = f"used < {_day(backend.keep_days)}"
+    is_old = f"used < {_day(backend, backend.keep_days)}"
     with backend.connect() as connection:
         table = connection.fence_table
         # The order makes PostgreSQL use the index, even if its statistics promise many old rows.
@@ -206,7 +213,7 @@ def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
         if run_id and not has_newer and backend.wait(look(backend, unquoted(key)))
     }
     changes = {
-        f"UPDATE {table} SET used = {_day()}": needed,
+        f"UPDATE {table} SET used = {_day(backend)}": needed,
         f"DELETE FROM {table}": {number for number, *_ in found} - needed,
     }
 

@@ -17,7 +17,15 @@ def begin_preparation(run: Holder) -> None:
 def end_preparation(run: Holder) -> None:
     """Call this right before the user's function.  Raises LockLost if it is too late for that."""
     require_held(run)
+    core_of(run)._start_clock()
     core_of(run)._is_preparing = False
+
+
+def begin_commit(run: Holder) -> None:
+    """Call this right after the user's function.  A slow commit is not the job's fault either."""
+    require_held(run)
+    core_of(run)._start_clock()
+    core_of(run)._is_committing = True
 
 
 def mark_skipped(run: Holder) -> None:

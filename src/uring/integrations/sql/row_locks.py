@@ -8,7 +8,6 @@ from typing import TypeVar
 
 from uring.client.locks.errors import LockTimeout
 from uring.integrations.sql.backend import Backend, Connection, driver_codes
-from uring.runtime.base import monotonic
 
 T = TypeVar("T")
 _LOCK_NOT_AVAILABLE = "55P03"
@@ -63,7 +62,10 @@ def _lock_timeout(connection: Connection, seconds: float) -> Iterator[None]:
 @contextmanager
 def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> Iterator[None]:
     """Limit SQLite's lock waits to ``seconds`` inside the block, and raise RowBusy on timeout."""
-    began, previous, was_in_transaction = monotonic(), None, False
+    runtime = backend.context.runtime
+    began = runtime.seconds()
+    previous = None
+    was_in_transaction = False
     try:
         was_in_transaction = connection.driver().in_transaction
         [(previous,)] = connection.execute("PRAGMA busy_timeout")
@@ -74,13 +76,13 @@ def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> It
         if not code.startswith(("SQLITE_BUSY", "SQLITE_LOCKED")):
             raise
         # SQLite does not wait if the transaction has read, because the writer would wait for it.
-        if was_in_transaction and "BUSY" in code and monotonic() - began < seconds / 2:
+        if was_in_transaction and "BUSY" in code and runtime.seconds() - began < seconds / 2:
             raise LockTimeout(
                 "SQLite cannot wait for a writer in a transaction that has already read; "
                 + connection.immediate_advice
             ) from error
         if "LOCKED" in code:  # a database in memory never waits, and the caller will retry
-            backend.wait(backend.context.runtime.sleep(min(seconds, _MEMORY_SECONDS)))
+            backend.wait(runtime.sleep(min(seconds, _MEMORY_SECONDS)))
         raise RowBusy from error
     finally:
         if previous is not None:

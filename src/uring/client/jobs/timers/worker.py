@@ -35,6 +35,8 @@ from uring.runtime.thread_pool import ReusedThreads
 if TYPE_CHECKING:
     from uring.client.context import Context
 
+BUSY_MS = 1000
+"""How long to leave an index entry alone while its timer is running."""
 Transition: TypeAlias = Callable[[Record], Record | None]
 
 
@@ -269,6 +271,9 @@ class TimerWorker(JobSession):
             done = None
         if done is None:
             self._queue.put_back(due)
+            return
+        if not done.revision and done.holds(conditions):  # an earlier run is still in progress
+            self._queue.put_back(due._replace(turn=self.clock.now_ms() + BUSY_MS))
             return
         self._queue.forget(due)
         if done.revision:
