@@ -48,6 +48,8 @@ jobs:
           - environment: sim
             # Each night has new seeds.
             arguments: -- --seeds 1000 --start ${{ github.run_number }}000
+          - environment: sim-jobs
+            arguments: -- --seeds 2000 --start ${{ github.run_number }}0000
           - environment: faults
             root: true
           - environment: protections

@@ -12,27 +12,30 @@ from functools import partial
 from multiprocessing import get_context
 from typing import Any
 
-from attrs import Factory, define
+from attrs import Factory, define, evolve
 
-from tests.long.sim.bugs import BUGS, find
+from tests.long.sim.bugs import LAYER_BUGS, find
 from tests.long.sim.faults import RATES
+from tests.long.sim.jobs.faults import RATES as JOB_RATES
 from tests.long.sim.migrations import KIND as MIGRATION
+from tests.long.sim.runs import LAYERS, simulate
 from tests.long.sim.scripts import SCRIPTS
 from tests.long.sim.sockets import KIND as LATE_COPY
-from tests.long.sim.world import Options, Outcome, simulate
+from tests.long.sim.world import Options, Outcome
 
-KINDS = (*SCRIPTS, *RATES, LATE_COPY, MIGRATION)
+KINDS = (*SCRIPTS, *RATES, *JOB_RATES, LATE_COPY, MIGRATION)
 """The kinds of faults that can be switched off."""
 
 
 def parser() -> argparse.ArgumentParser:
     """Return what understands the arguments."""
     found = argparse.ArgumentParser(prog="python -m tests.long.sim", description=__doc__)
+    found.add_argument("--layer", default="nodes", choices=LAYERS, help="what to examine")
     found.add_argument("--seeds", type=int, default=200, help="how many seeds to run")
     found.add_argument("--start", type=int, default=0, help="the first of them")
     cores = os.cpu_count() or 1
     found.add_argument("--jobs", type=int, default=cores, help="processes; default: one a core")
-    found.add_argument("--nodes", type=int, default=0, choices=(0, 3, 5), help="0: by the seed")
+    found.add_argument("--nodes", type=int, default=0, choices=(0, 1, 3, 5), help="0: by the seed")
     found.add_argument("--seed", type=int, help="run this one only")
     found.add_argument("--trace", action="store_true", help="with --seed: print what happens")
     found.add_argument("--without", default="", help="kinds of faults to leave out, with commas")
@@ -47,18 +50,20 @@ def main(arguments: list[str]) -> int:
     """Return 0 if nothing was wrong (or every bug was found), else 1."""
     asked = parser().parse_args(arguments)
     unknown = set(filter(None, asked.without.split(","))) - {*KINDS}
-    if unknown or (asked.bug and asked.bug not in BUGS):
+    bugs = LAYER_BUGS[asked.layer]
+    if unknown or (asked.bug and asked.bug not in bugs):
         print(f"no such thing: {', '.join(sorted(unknown)) or asked.bug}", file=sys.stderr)
-        print(f"faults: {', '.join(KINDS)}\nbugs: {', '.join(BUGS)}", file=sys.stderr)
+        print(f"faults: {', '.join(KINDS)}\nbugs: {', '.join(bugs)}", file=sys.stderr)
         return 2
     options = Options(
+        layer=asked.layer,
         nodes=asked.nodes,
         without=frozenset(filter(None, asked.without.split(","))),
         amount=asked.amount,
         trace=asked.trace and asked.seed is not None,
     )
     if asked.bugs or asked.bug:
-        names = [asked.bug] if asked.bug else list(BUGS)
+        names = [asked.bug] if asked.bug else list(bugs)
         return find_bugs(names, options, range(asked.start, asked.start + asked.seeds), asked.jobs)
     if asked.seed is not None:
         return replay(asked.seed, options)
@@ -69,6 +74,8 @@ def main(arguments: list[str]) -> int:
 def command(seed: int, options: Options) -> str:
     """Return the command that replays ``seed`` as it was run."""
     words = [f"python -m tests.long.sim --seed {seed} --trace"]
+    if options.layer != "nodes":
+        words.append(f"--layer {options.layer}")
     if options.nodes:
         words.append(f"--nodes {options.nodes}")
     if options.without:
@@ -179,14 +186,14 @@ def shrink(seed: int, options: Options) -> Options:
     """Switch kinds of faults off one by one, then let the rest come less often."""
     without, amount = options.without, options.amount
     for kind in KINDS:
-        smaller = Options(nodes=options.nodes, without=without | {kind}, amount=amount)
+        smaller = evolve(options, without=without | {kind})
         if kind not in without and simulate(seed, smaller).problem:
             without = smaller.without
     for share in (0.1, 0.25, 0.5, 0.75):
-        smaller = Options(nodes=options.nodes, without=without, amount=amount * share)
+        smaller = evolve(options, without=without, amount=amount * share)
         if simulate(seed, smaller).problem:
             return smaller
-    return Options(nodes=options.nodes, without=without, amount=amount)
+    return evolve(options, without=without)
 
 
 def find_bugs(names: list[str], options: Options, seeds: range, jobs: int = 1) -> int:

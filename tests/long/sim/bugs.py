@@ -17,7 +17,8 @@ from typing import Any
 
 from attrs import define, field
 
-from tests.long.sim.world import Options, Outcome, simulate
+from tests.long.sim.runs import simulate
+from tests.long.sim.world import Options, Outcome
 
 
 @define
@@ -64,10 +65,14 @@ def read(text: str) -> dict[str, list[Edit]]:
     return found
 
 
-BUGS: dict[str, list[Edit]] = {}
+def read_all(folder: Path) -> dict[str, list[Edit]]:
+    return read("\n".join(each.read_text() for each in sorted(folder.glob("*.txt"))))
+
+
+_PLANTED = Path(__file__).with_name("planted")
+LAYER_BUGS = {"nodes": read_all(_PLANTED), "jobs": read_all(_PLANTED / "jobs")}
+BUGS = LAYER_BUGS["nodes"] | LAYER_BUGS["jobs"]
 """Every planted bug by its name."""
-for _file in sorted(Path(__file__).with_name("planted").glob("*.txt")):
-    BUGS |= read(_file.read_text())
 
 
 @contextmanager

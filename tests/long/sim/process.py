@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 TICK = 0.05
 ELECTION_TICKS = 10
+FACTS = {"uptime": 0.0, "disk_free": 0.0, "disk_total": 0.0}
 
 
 def address(node_id: int) -> str:
@@ -178,7 +179,7 @@ class Life:
             return
         self.world.properties.started(self)
         self.node.start()
-        if self.world.partition_workers:
+        if self.world.has_keepers:
             chance = self.world.random(f"keeper {self.id}.{self.number}")
             engine: Any = HesitantEngine(self, chance)
             # Two nodes may believe for a moment that they lead; in most worlds, all keepers act.
@@ -227,6 +228,7 @@ class Life:
             ),
             fail_stop=self.fail_stop,
             log=log,
+            facts=lambda: {**FACTS, "wall_time": world.wall_time()},
         )
         self.node = WatchedNode(context, lambda entries: world.replicas.applied(self, entries))
         world.deadlines.watch(self)

@@ -179,7 +179,7 @@ class _Network:
         life = program.reach(endpoint)
         if life is None:
             raise unreachable(endpoint, ConnectionRefusedError())
-        program.sockets.append(socket := Socket(program, life, receiver))
+        program.sockets.append(socket := program.socket_class(program, life, receiver))
         return socket
 
     async def routes(self, endpoint: str, timeout: float) -> list[_Network]:
@@ -193,6 +193,7 @@ class _Network:
 class Program(Process):
     """A process whose client has a WebSocket, and uses REST only for the calls of operators."""
 
+    socket_class = Socket
     token: str | None = None
     nodes: list[int] | None = None
     """The nodes that it uses; by default all."""

@@ -7,8 +7,9 @@ from collections.abc import Iterable
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.__main__ import command
+from tests.long.sim.runs import simulate
 from tests.long.sim.scripts import SCRIPTS
-from tests.long.sim.world import Options, Outcome, World, simulate
+from tests.long.sim.world import Options, Outcome, World
 from tests.selection import slow
 
 

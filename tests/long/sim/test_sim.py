@@ -12,8 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import uring
 from tests.long.sim.__main__ import command, main, shrink
-from tests.long.sim.bugs import BUGS, find, planted
-from tests.long.sim.world import Options, simulate
+from tests.long.sim.bugs import BUGS, LAYER_BUGS, find, planted
+from tests.long.sim.runs import simulate
+from tests.long.sim.world import Options
 from tests.selection import slow
 from uring.node.engine import NodeEngine
 
@@ -42,7 +43,7 @@ class RunTests(SynchronousTestCase):
     def test_same_in_another_process(self) -> None:
         """A seed does the same, step by step, whatever hashes strings have in a process."""
         program = (
-            "import hashlib; from tests.long.sim.world import Options, simulate; "
+            "import hashlib; from tests.long.sim.runs import Options, simulate; "
             "o = simulate(3, Options(trace=True)); "
             "print(o.steps, hashlib.sha256('\\n'.join(o.trace).encode()).hexdigest())"
         )
@@ -73,7 +74,7 @@ class BugTests(SynchronousTestCase):
 
     def test_enough_bugs(self) -> None:
         """There are at least 24 bugs to plant."""
-        self.assertGreaterEqual(len(BUGS), 24)
+        self.assertGreaterEqual(len(LAYER_BUGS["nodes"]), 24)
 
     def test_bugs_fit(self) -> None:
         """Every bug still has its place in the code: each can be planted."""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import gc
 import heapq
 import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -56,6 +56,8 @@ from uring.store.pending import PENDING_BYTES
 from uring.store.state_cache import CACHE_BYTES
 
 SPARES = 2
+EPOCH = 1_800_000_000.0
+"""The Unix time at which each run begins."""
 Event = tuple[float, int, Life | None, str, Callable[[], None]]
 
 
@@ -63,6 +65,8 @@ Event = tuple[float, int, Life | None, str, Callable[[], None]]
 class Options:
     """The options of a run, beside its seed."""
 
+    layer: str = "nodes"
+    """What the run examines: the "nodes", or the "jobs" on top of them."""
     nodes: int = 0
     """Voters at the start; 0 lets the seed choose 3 or 5."""
     seconds: float = 12.0
@@ -93,6 +97,10 @@ class Outcome:
 class World:
     """One run."""
 
+    spares = SPARES
+    has_key_users = True
+    """Whether the clients that examine the nodes themselves take part."""
+
     def __init__(self, seed: int, options: Options) -> None:
         self.seed, self.options = seed, options
         self.now = 0.0
@@ -103,6 +111,7 @@ class World:
         self._count = 0
         choices = self.random("world")
         self.scripts = ScriptRunner(self, SCRIPTS)
+        self.scripts.is_open &= self.has_key_users
         # Most scripts of members need five.
         self.size = options.nodes or choices.choice(
             (3, 5, 5) if self.scripts.is_open else (3, 3, 5)
@@ -126,10 +135,11 @@ class World:
         self.deadlines = Deadlines(self)
         self.network = Network(self, self.random("network"))
         self.upgrade = Upgrade(self)
+        self.upgrade.is_mixed &= self.has_key_users
         self._choose_calls(self.random("calls"))
         self.late_copies = LateCopies(self)
         self.effects = Effects(self)
-        ids = range(1, self.size + SPARES + 1)
+        ids = range(1, self.size + self.spares + 1)
         sizes = (1 << 24,) if self.scripts.is_open else (1 << 16, 1 << 18, 1 << 20)
         size = self.random("journal").choice(sizes)
         # A follower writes all that is in flight as one record, so real nodes send far less than
@@ -140,7 +150,7 @@ class World:
         )
         self.hosts = {i: Host(i, Files(self.random(f"files {i}"), size)) for i in ids}
         holders = self.random("holders")
-        self.holders = [Holder(self, i) for i in range(holders.choice((0, 0, 0, 2)))]
+        self.holders = [Holder(self, i) for i in range(self._few(holders, 0, 0, 0, 2))]
         contenders = self.random("contenders")
         count = contenders.choice((2, 4)) if self._has_contenders else 0
         self.contenders: list[Any] = [Contender(self, i) for i in range(count)]
@@ -151,8 +161,9 @@ class World:
         self.lock_history = LockHistory(self)
         self.callers = [Caller(self, subject) for subject in self.subjects]
         sharing = self.random("partitions")
-        count = sharing.choice((2, 3, 4)) if sharing.random() < 0.2 else 0
+        count = self._few(sharing, 2, 3, 4) if sharing.random() < 0.2 else 0
         self.partition_workers = [PartitionWorker(self, i) for i in range(count)]
+        self.has_keepers = bool(count)
         self.partition_work = PartitionWork(self)
         is_wanted = bool(count) and MIGRATION not in options.without
         self.migrations = Migrations(self) if is_wanted else None
@@ -160,19 +171,23 @@ class World:
         """The processes of the migrations."""
         self.entrance: Host | None = None
         """The host to which all addresses lead, once a migration has replaced the cluster."""
-        self.balancers = [Balancer(self)] if holders.random() < 0.25 else []
+        self.balancers = [Balancer(self)] if holders.random() < 0.25 * self.has_key_users else []
         self.registrars = [Registrar(self)] if self._has_registrar else []
-        self.clients = [Client(self, i) for i in range(choices.choice((2, 3, 5)))]
+        self.clients = [Client(self, i) for i in range(self._few(choices, 2, 3, 5))]
         self.history_entries = choices.choice((8, 40, 100_000))
         self.cache_bytes = self.random("cache").choice((1, 2000, CACHE_BYTES))
         self.gather_bytes = self.random("gather").choice((1, 1000, 10_000, PENDING_BYTES))
-        self.watchers = [Watcher(self, i) for i in range(choices.choice((1, 2, 3)))]
+        self.watchers = [Watcher(self, i) for i in range(self._few(choices, 1, 2, 3))]
+
+    def _few(self, random: Random, *counts: int) -> int:
+        """Choose how many users of one kind there are."""
+        return random.choice(counts) if self.has_key_users else 0
 
     def _choose_calls(self, random: Random) -> None:
         """Choose the subjects of callers, and what their calls depend on."""
-        self._has_registrar = self.random("registrars").random() < 0.5
-        has_callers = random.random() < 0.4
-        self._has_contenders = random.random() < 0.25
+        self._has_registrar = self.random("registrars").random() < 0.5 * self.has_key_users
+        has_callers = random.random() < 0.4 * self.has_key_users
+        self._has_contenders = random.random() < 0.25 * self.has_key_users
         # The first token of a registrar would lock out programs that have none.
         is_closed = self._has_registrar or random.random() < 0.5
         self.has_tokens = is_closed and (has_callers or self._has_contenders)
@@ -227,6 +242,10 @@ class World:
             *self.registrars,
             *self.watchers,
         ]
+
+    def wall_time(self) -> float:
+        """Return the true Unix time."""
+        return EPOCH + self.now
 
     # -- time ------------------------------------------------------------------------------------
 
@@ -331,7 +350,7 @@ class World:
         secrets = self.random("secrets")
         with (
             simulated_files(self.random("os")),
-            small_limits(self.random("limits"), self.remembered_calls),
+            self._environment(),
             # Clients choose the IDs of leases and their idempotency keys, and nodes the tokens.
             patch("os.urandom", secrets.randbytes),
             patch("random._urandom", secrets.randbytes),
@@ -339,9 +358,7 @@ class World:
             try:
                 self._form()
                 self._live()
-                FinalChecks(self).run()
-                if self.migrations is not None:
-                    self.migrations.run()
+                self._finish()
             except Violation as violation:
                 self.problem = str(violation)
                 self.note(None, f"VIOLATION: {violation}")
@@ -361,6 +378,14 @@ class World:
             watches=sum((watcher.counts for watcher in self.watchers), Counter()),
             trace=list(self.trace),
         )
+
+    def _environment(self) -> AbstractContextManager[object]:
+        return small_limits(self.random("limits"), self.remembered_calls)
+
+    def _finish(self) -> None:
+        FinalChecks(self).run()
+        if self.migrations is not None:
+            self.migrations.run()
 
     def bootstrap(self, disks: dict[int, Files], version: int, *batches: bytes) -> list[Entry]:
         """Write and return the first entries of a cluster: its members, and then ``batches``."""
@@ -401,18 +426,3 @@ class World:
         for user in self.users():
             user.begin()
         self.run_until(self.options.seconds)
-
-
-def simulate(seed: int, options: Options | None = None) -> Outcome:
-    """Run one seed.
-
-    Without the garbage collector, which would look at the same living objects again and again.
-    """
-    collects = gc.isenabled()
-    gc.disable()
-    try:
-        return World(seed, options or Options()).run()
-    finally:
-        gc.collect(0)
-        if collects:
-            gc.enable()

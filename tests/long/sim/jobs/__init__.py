@@ -1,0 +1,19 @@
+"""The job layer in the simulator: ``tox -e sim-jobs``.
+
+A run has one or three real nodes, and a few machines whose processes run the real client.  The seed
+chooses one workload:
+
+- ``timers.py`` makes every public call of a timer set, and ``outbox.py`` makes them in transactions
+  of a real SQLite database.  ``timer_model.py`` checks both.
+- ``schedules.py``, ``rate_limits.py`` and ``assignments.py`` have their own calls and checks.
+
+Jobs succeed, fail, snooze, give up, hang, kill their process or set their own timer.  The nodes
+suffer their usual faults, apart from changes of the members.  ``faults.py`` adds those of workers,
+clocks, the quota and the database, and ``process.py`` loses, delays and duplicates messages.
+
+When the faults have stopped, the run may block the workers once more, and checks that they report
+it.  Then all work must finish, and only the documented permanent keys and rows may remain.
+
+The models see the calls and the jobs from outside.  They look at the cluster's changes only to
+learn when a concurrent or unanswered call took effect, and use none of the product's rules.
+"""

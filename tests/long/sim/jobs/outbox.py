@@ -1,0 +1,161 @@
+"""Timers that are changed in transactions, and run by atomic jobs."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import Counter
+from contextlib import suppress
+from functools import partial
+
+from tests.long.sim.jobs.attempts import perform
+from tests.long.sim.jobs.database import Database, SimBackend, in_thread, wait
+from tests.long.sim.jobs.timer_model import PREFIX
+from tests.long.sim.jobs.timers import TimerWorkload
+from uring.integrations.sql.atomic_jobs import AtomicJob
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.preparation import begin_preparation, end_preparation
+from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
+
+
+class Rollback(Exception):
+    pass
+
+
+class OutboxWorkload(TimerWorkload):
+    has_database = True
+    is_ordered = True
+
+    def __init__(self, world):
+        super().__init__(world)
+        self.database = Database(world, has_wal=self.random.random() < 0.5)
+        self._backends = {}
+
+    def backend(self, process):
+        if process not in self._backends:
+            self._backends[process] = SimBackend(self.database, process)
+        return self._backends[process]
+
+    def set_database_fault(self, fault):
+        self.database.fault = fault
+
+    def close(self):
+        self.database.close()
+
+    # -- workers ---------------------------------------------------------------------------------
+
+    async def serve(self, process):
+        outbox = Outbox(self.backend(process))
+
+        async def job(run):
+            await in_thread(self.world, partial(self._call, process, run))
+
+        await outbox.start_relay()
+        await self.timers(process).run(job, concurrency=self.concurrency, **self.options)
+        await outbox.stop_relay()
+
+    def _call(self, process, run):
+        """Do what the frameworks' integrations do around a handler."""
+        backend = self.backend(process)
+        begin_preparation(run)
+        with backend.connect() as connection:
+            job = partial(self._work, process, run, connection)
+            AtomicJob(backend, connection, run, is_local=False).call_once(job)
+
+    def _work(self, process, run, connection):
+        end_preparation(run)
+        attempt = self.model.begin(process, run)
+        try:
+            connection.execute("INSERT INTO effects VALUES (:run)", run=run.id)
+            is_sane = abs(process.skew) < 10
+            if self.world.faults.active and is_sane and process.random.random() < 0.1:
+                self.count("jobs that set their own timer")
+                self._write(process, connection, run.timer)
+        except Exception:
+            attempt.outcome = "fail"
+            attempt.ended = self.world.now
+            raise
+        wait(perform(attempt))
+        # An atomic job has succeeded only once its transaction has committed.
+        attempt.outcome = "uncommitted"
+        connection.when_committed.append(partial(setattr, attempt, "outcome", "succeed"))
+
+    # -- callers ---------------------------------------------------------------------------------
+
+    async def act(self, process):
+        with suppress(sqlite3.OperationalError, Rollback):
+            await in_thread(self.world, partial(self._transact, process))
+
+    def _transact(self, process):
+        random = process.random
+        with self.backend(process).connect() as connection, connection.atomic():
+            name = random.choice(self.names)
+            for _ in range(random.choice((1, 1, 2, 4))):
+                name = random.choice((name, random.choice(self.names)))
+                with suppress(Rollback), connection.atomic():
+                    self._write(process, connection, name)
+                    self._maybe_roll_back(process)
+            self._maybe_roll_back(process)
+        self.count("commits")
+
+    def _maybe_roll_back(self, process):
+        if process.random.random() < 0.1:
+            process.note("rolls back")
+            self.count("rollbacks")
+            raise Rollback
+
+    def _write(self, process, connection, name, cancels=None):
+        timers = self.timers(process)
+        if process.random.random() < 0.25 if cancels is None else cancels:
+            process.note(f"cancels {name}")
+            call = self.model.new_call(name, None)
+            rows = rows_to_cancel(timers, name)
+        else:
+            call, arguments = self.new_set(process, name)
+            rows = rows_to_set(timers, name, arguments)
+        outbox = Outbox(self.backend(process))
+        outbox.add(connection, rows)
+        connection.when_committed.append(partial(self._committed, process, call))
+        connection.on_commit(partial(outbox.after_commit, [row.digest for row in rows]))
+
+    def _committed(self, process, call):
+        process.note(f"commits {call.name} version {call.version}")
+        self.model.open(call)
+
+    async def _cancel(self, process, name):
+        def cancel():
+            with self.backend(process).connect() as connection, connection.atomic():
+                self._write(process, connection, name, cancels=True)
+
+        await in_thread(self.world, cancel)
+
+    # -- the end ---------------------------------------------------------------------------------
+
+    def _pending(self):
+        try:
+            return self.database.rows("SELECT name FROM uring_outbox") or self.model.unfinished()
+        except sqlite3.OperationalError:
+            return "the database is locked"
+
+    async def check_reports(self, process):
+        self.set_database_fault("away")
+        await process.sleep(9)
+        for each in self.world.processes():
+            problems = str(each.client.health().problems)
+            self.require("outbox" in problems, f"{each.name} does not report its database")
+        published = str(
+            [it for key, it in self.world.values.items() if key.startswith("problems/")]
+        )
+        self.require("outbox" in published, "the doctor cannot see that the database is away")
+        self.set_database_fault(None)
+
+    async def settle(self, process):
+        await self.until(process, "timers do not finish", self._pending)
+        self.model.check_last_calls()
+        self.model.check_requests()
+        await self._remove_all(process)
+        await self.until(process, "rows are left", self._pending)
+        effects = Counter(run for (run,) in self.database.rows("SELECT run FROM effects"))
+        self.require(max(effects.values(), default=0) <= 1, f"effects are repeated: {effects}")
+
+    def is_permanent(self, key):
+        return super().is_permanent(key) or key.startswith(f"{PREFIX}outbox/")

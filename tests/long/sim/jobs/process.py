@@ -1,0 +1,142 @@
+"""A process that uses the job layer: it can die, and its clock and its connections can fail."""
+
+from __future__ import annotations
+
+from itertools import cycle
+
+from twisted.internet.task import deferLater
+from twisted.logger import Logger, formatEvent
+
+from tests.long.sim.actors import spawn, violated
+from tests.long.sim.remote import DELAY
+from tests.long.sim.sockets import Program, Socket
+from uring.client.jobs.claim import JobSession
+
+EXPECTED_FAILURES = ("has failed", "failed after")
+"""Parts of the messages with which the client logs the exceptions of jobs."""
+
+
+class UnreliableSocket(Socket):
+    """Loses or delays the reply to a request that takes effect, or delivers a request twice."""
+
+    is_silent = False
+
+    def write(self, data):
+        super().write(data)
+        faults = self.program.world.job_faults
+        if not self.is_open or data.startswith(b"GET "):
+            return
+        if faults.strikes("lost reply"):
+            self.is_silent = True
+            if self.program.random.random() < 0.7:
+                self.program.schedule(3 * DELAY, self.close)
+        elif (request := _first_transaction(data)) and faults.strikes("duplicate request"):
+            super().write(request)
+
+    def to_client(self, data):
+        if not self.is_silent:
+            super().to_client(data)
+
+    def _at_client(self, work):
+        is_late = self.program.world.job_faults.strikes("late reply")
+        self._for_client.append(work)
+        now = self.life.world.now
+        delay = self.program.random.uniform(0.1, 1.5) if is_late else DELAY
+        self.arrives_at = max(getattr(self, "arrives_at", 0.0), now + delay)
+        self.program.schedule(self.arrives_at - now, lambda: self._for_client.popleft()())
+
+
+def _first_transaction(data):
+    """Return the first WebSocket frame in ``data`` if it has a transaction."""
+    if data[0] != 0x81 or data[1] == 0xFF:
+        return None
+    start = 4 if data[1] == 0xFE else 2
+    size = int.from_bytes(data[2:4]) if start == 4 else data[1] & 0x7F
+    head = zip(data[start + 4 : start + 64], cycle(data[start : start + 4]))
+    is_transaction = b'"Txn"' in bytes(byte ^ mask for byte, mask in head)
+    return data[: start + 4 + size] if is_transaction else None
+
+
+class JobProcess(Program):
+    """Once it is killed, none of its code runs any more."""
+
+    socket_class = UnreliableSocket
+
+    def __init__(self, world, name):
+        super().__init__(world, world.random(f"process {name}"))
+        self.name = name
+        self.skew = 0.0
+        self.highest_skew = 0.0
+        self.steps_left = None
+        """If it is set, the process dies or pauses after so many more events."""
+        self.fate = None
+        self.on_death = []
+        self.runtime = self.client._context.runtime
+        self.runtime.wall_time = self.wall_time
+        self.runtime.random_bytes = self.random.randbytes
+        self.runtime.log = Logger(namespace="uring.sim", observer=self._logged)
+
+    def wall_time(self):
+        return self.world.wall_time() + self.skew
+
+    def note(self, text):
+        self.world.note(None, f"{self.name}: {text}")
+
+    def _logged(self, event):
+        text = formatEvent(event)
+        self.note(text)
+        if "log_failure" in event and not any(each in text for each in EXPECTED_FAILURES):
+            violated(self.world, f"{self.name}: {text}\n{event['log_failure'].getTraceback()}")
+
+    def schedule(self, delay, work):
+        def step():
+            if self.has_ended:
+                self.world.remains.append(work)  # finalizers must not act in the world
+                return
+            if self.steps_left is not None:
+                self.steps_left -= 1
+                if self.steps_left < 0:
+                    self.steps_left = None
+                    self.fate()
+                    self.schedule(0.0, work)
+                    return
+            work()
+
+        super().schedule(delay, step)
+
+    def sleep(self, seconds):
+        return deferLater(self.clock, seconds)
+
+    def spawn(self, coroutine, *expected):
+        running = spawn(self.world, coroutine, *expected)
+        self.world.remains.append((coroutine, running))
+        return running
+
+    def pause(self, seconds):
+        self.paused_until = max(self.paused_until, self.world.now + seconds)
+
+    def _sessions(self):
+        return [it for it in self.client._context.state.resources if isinstance(it, JobSession)]
+
+    def leases(self):
+        """Return the leases of its workers for schedules and timers."""
+        return [each.lease.id for each in self._sessions() if each.lease is not None]
+
+    def knows_the_time(self):
+        sessions = self._sessions()
+        return sessions and all(each.clock._origin is not None for each in sessions)
+
+    def kill(self, has_witness=False):
+        if self.has_ended:
+            return
+        self.note("is killed")
+        for lease in self.leases() if has_witness else ():
+            self.world.revoke(lease)
+        super().kill()
+        for each in self.on_death:
+            each()
+
+    async def die(self):
+        """Kill this process from within, as a job does that runs out of memory."""
+        self.kill(has_witness=self.random.random() < 0.7)
+        await self.sleep(0)

@@ -1,0 +1,63 @@
+"""A few seeds of the job layer, and the bugs that they must find."""
+
+import gc
+import hashlib
+import os
+import subprocess
+import sys
+from collections import Counter
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.long.sim.__main__ import command
+from tests.long.sim.bugs import find
+from tests.long.sim.jobs.world import WORKLOADS
+from tests.long.sim.runs import simulate
+from tests.long.sim.world import Options
+from tests.selection import slow
+
+JOBS = Options(layer="jobs")
+QUICK_BUGS = {
+    "a job ignores a cancellation in the outbox": 0,
+    "a relayed change is applied again": 0,
+    "a timer starts early": 0,
+}
+"""Planted bugs, and the first seeds to try."""
+
+
+def digest_of_traces():
+    traces = [simulate(seed, Options(layer="jobs", trace=True)).trace for seed in (0, 1, 2, 6, 9)]
+    return hashlib.sha256(repr(traces).encode()).hexdigest()
+
+
+class JobSeedTests(SynchronousTestCase):
+    def tearDown(self):
+        """Ignore the errors of coroutines that are discarded with their killed processes."""
+        gc.collect()
+        self.flushLoggedErrors()
+
+    def test_each_workload_keeps_its_guarantees_under_faults(self):
+        operations = Counter()
+        faults = Counter()
+        for seed in range(len(WORKLOADS)):
+            outcome = simulate(seed, JOBS)
+            self.assertEqual(outcome.problem, "", command(seed, JOBS))
+            operations += outcome.operations
+            faults += outcome.faults
+        for kind in ("set", "commits", "jobs that fail", "resume", "grants", "items served"):
+            self.assertGreater(operations[kind], 0, kind)
+        for kind in ("kill worker", "lost reply", "wrong clock", "database away", "full quota"):
+            self.assertGreater(faults[kind], 0, kind)
+
+    @slow
+    def test_seed_gives_the_same_trace_in_another_process(self):
+        program = f"import {__name__} as tests; print(tests.digest_of_traces())"
+        path = os.pathsep.join(filter(None, sys.path))
+        environment = {**os.environ, "PYTHONHASHSEED": "17", "PYTHONPATH": path}
+        other = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
+        self.assertEqual(other.strip(), digest_of_traces())
+
+    @slow
+    def test_planted_bugs_are_found(self):
+        for name, first in QUICK_BUGS.items():
+            self.assertIsNotNone(find(name, JOBS, range(first, first + 100)), name)

@@ -1,0 +1,181 @@
+"""Every public call of a set of timers, from processes that also run its jobs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from tests.long.sim.jobs.attempts import choose_options, perform
+from tests.long.sim.jobs.timer_model import PREFIX, TimerModel
+from tests.long.sim.jobs.workload import TTL, Workload
+from uring.errors import UringError
+
+MODES = (True, True, False, "unless_waiting")
+ACTIONS = {"set": 8, "set_many": 2, "cancel": 2, "retry": 1, "get": 1, "list": 0.5, "history": 0.5}
+
+
+class TimerWorkload(Workload):
+    is_ordered = False
+
+    def __init__(self, world):
+        super().__init__(world)
+        self.names = [f"t{number}" for number in range(self.random.choice((2, 4, 12)))]
+        self.options = choose_options(self.random)
+        self.concurrency = self.random.choice((1, 2, 8))
+        self.keep = self.random.choice((None, None, 3))
+        self.makes_retries = self.random.random() < 0.4
+        self.model = TimerModel(self, self.names, self.options, self.is_ordered)
+        self._sets = {}
+
+    def timers(self, process):
+        if process not in self._sets:
+            self._sets[process] = process.client.timers("set", ttl=TTL, keep=self.keep)
+        return self._sets[process]
+
+    def changed(self, revision, values):
+        self.model.changed(revision, values)
+
+    # -- workers ---------------------------------------------------------------------------------
+
+    async def serve(self, process):
+        async def job(run):
+            attempt = self.model.begin(process, run)
+            if (
+                self.world.faults.active
+                and abs(process.skew) < 10
+                and process.random.random() < 0.1
+            ):
+                self.count("jobs that set their own timer")
+                with suppress(UringError):
+                    await self._set(process, run.timer)
+            await perform(attempt)
+
+        await self.timers(process).run(job, concurrency=self.concurrency, **self.options)
+
+    def stop(self, process):
+        self.timers(process).stop()
+
+    # -- callers ---------------------------------------------------------------------------------
+
+    async def act(self, process):
+        (action,) = process.random.choices(list(ACTIONS), list(ACTIONS.values()))
+        self.count(action)
+        await getattr(self, f"_{action}")(process, process.random.choice(self.names))
+
+    def new_set(self, process, name):
+        """Return a call of ``set``, and its arguments."""
+        random = process.random
+        replace = random.choice(MODES)
+        if random.random() < 0.25:
+            when = {"every": random.choice((1, 1, 2)), "missed": random.choice(("all", "last"))}
+            call = self.model.new_call(name, replace, **when)
+        else:
+            seconds = random.choice((0, 0, random.uniform(0, 2)))
+            at = datetime.fromtimestamp(process.wall_time() + seconds, UTC)
+            when = random.choice(({"after": seconds}, {"at": at}))
+            call = self.model.new_call(name, replace)
+        process.note(f"sets {name} to version {call.version}: {when}, replace={replace}")
+        return call, {**when, "data": call.version, "replace": replace}
+
+    async def _set(self, process, name):
+        call, arguments = self.new_set(process, name)
+        self.model.open(call)
+        timer = await self.timers(process).set(name, **arguments)
+        self.model.confirm(call)
+        self.model.check_read(name, call.since, timer.data)
+
+    async def _set_many(self, process, name):
+        names = process.random.sample(self.names, process.random.randint(1, len(self.names)))
+        sets = [self.new_set(process, each) for each in names]
+        for call, _ in sets:
+            self.model.open(call)
+        unconfirmed = ()
+        try:
+            await self.timers(process).set_many({it.name: arguments for it, arguments in sets})
+        except UringError as error:
+            unconfirmed = error.unconfirmed
+        for call, _ in sets:
+            if call.name not in unconfirmed:
+                self.model.confirm(call)
+
+    async def _cancel(self, process, name):
+        call = self.model.new_call(name, None)
+        process.note(f"cancels {name}")
+        self.model.open(call)
+        await self.timers(process).cancel(name)
+        self.model.confirm(call)
+
+    async def _retry(self, process, name):
+        if not self.makes_retries:
+            return
+        is_for_all = process.random.random() < 0.3
+        process.note(f"retries {'all' if is_for_all else name}")
+        for each in self.names if is_for_all else [name]:
+            self.model.attempts[each].retried_runs += 1
+        timers = self.timers(process)
+        await (timers.retry_failed() if is_for_all else timers.retry(name))
+
+    async def _get(self, process, name):
+        since = self.world.revision
+        timer = await self.timers(process).get(name)
+        self.model.check_read(name, since, timer and timer.data)
+
+    async def _list(self, process, name):
+        since = self.world.revision
+        found = {each.name: each.data for each in await self.timers(process).list()}
+        for each in self.names:
+            self.model.check_read(each, since, found.get(each))
+
+    async def _history(self, process, name):
+        history = await self.timers(process).history(name)
+        shown = sum(each.outcome == "succeeded" for each in history)
+        seen = sum(each.outcome == "succeed" for each in self.model.attempts[name].all)
+        self.require(shown <= seen, f"{name}: the history has {shown} successes of {seen}")
+
+    # -- the end ---------------------------------------------------------------------------------
+
+    async def check_reports(self, process):
+        await self.until(process, "timers do not finish", self.model.unfinished)
+        call = self.model.new_call(self.names[0], True)
+        self.model.open(call)
+        await self.timers(process).set(call.name, after=1, data=call.version)
+        self.world.set_full(True)
+        await process.sleep(4)
+        if self.model.current(call.name).is_waiting:
+            problems = str([each.client.health().problems for each in self.world.processes()])
+            self.require("quota" in problems, f"no worker reports the full quota: {problems}")
+            await self._cancel(process, call.name)  # which a full cluster must allow
+        self.world.set_full(False)
+
+    async def settle(self, process):
+        await self.until(process, "timers do not finish", self.model.unfinished)
+        self.model.check_requests()
+        await self._remove_all(process)
+
+    async def _remove_all(self, process):
+        """Check that recurring timers go on, and then cancel all that are left."""
+
+        def lagging():
+            states = {name: self.model.current(name) for name in self.names}
+            now = self.world.wall_time() * 1000
+            return [
+                name
+                for name, it in states.items()
+                if it.record and not it.is_failed and it.record["due"] < now - 10_000
+            ]
+
+        await self.until(process, "recurring timers do not catch up", lagging)
+        for name in self.names:
+            await self._cancel(process, name)
+        history = f"{PREFIX}history/"
+        await self.until(
+            process,
+            "the history does not expire",
+            lambda: (
+                [key for key in self.world.values if key.startswith((history, f"{PREFIX}due/"))]
+                or [key for key in self.world.values if key.startswith(f"{PREFIX}run/")]
+            ),
+        )
+
+    def is_permanent(self, key):
+        return key == f"{PREFIX}options"

@@ -1,0 +1,26 @@
+"""Runs one seed, in the kind of world that its options name."""
+
+from __future__ import annotations
+
+import gc
+
+from tests.long.sim.jobs.world import JobWorld
+from tests.long.sim.world import Options, Outcome, World
+
+LAYERS = {"nodes": World, "jobs": JobWorld}
+
+
+def simulate(seed: int, options: Options | None = None) -> Outcome:
+    """Run one seed.
+
+    Without the garbage collector, which would look at the same living objects again and again.
+    """
+    collects = gc.isenabled()
+    gc.disable()
+    try:
+        options = options or Options()
+        return LAYERS[options.layer](seed, options).run()
+    finally:
+        gc.collect(0)
+        if collects:
+            gc.enable()
