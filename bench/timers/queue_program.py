@@ -1,8 +1,9 @@
 """A program that stores jobs in bulk, or runs them, with the asyncio API of one library.
 
-    python -m bench.timers.queue_program pgqueuer postgresql://localhost/jobs store 5000
+    python -m bench.timers.queue_program pgqueuer postgresql://localhost/jobs store 5000 8
 
-The jobs are due immediately, and do nothing.  It prints its time and its CPU time as JSON.
+The numbers are the jobs and the concurrency.  The jobs are due immediately, and do nothing.
+It prints its time and its CPU time as JSON.
 """
 
 from __future__ import annotations
@@ -15,14 +16,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import NamedTuple
 
-CONCURRENCY = 8
 NAME = "queue"
 
 
 class Library(NamedTuple):
     store: Callable[[int], Awaitable[object]]
-    work: Callable[[], Awaitable[object]]
-    """Runs jobs until ``stop`` is called."""
+    work: Callable[[int], Awaitable[object]]
+    """Runs jobs, with a concurrency or batch size, until ``stop`` is called."""
     stop: Callable[[], object]
 
 
@@ -53,7 +53,7 @@ async def uring(address: str, watch: Stopwatch) -> AsyncIterator[Library]:
         await timers.get("connect")
         yield Library(
             lambda count: timers.set_many({f"job/{n}": {"after": 0} for n in range(count)}),
-            lambda: timers.run(watch.job, concurrency=CONCURRENCY),
+            lambda concurrency: timers.run(watch.job, concurrency=concurrency),
             timers.stop,
         )
 
@@ -71,7 +71,7 @@ async def pgqueuer(address: str, watch: Stopwatch) -> AsyncIterator[Library]:
     manager.entrypoint(NAME, accepts_context=False)(watch.job)
     yield Library(
         lambda count: queries.enqueue([NAME] * count, [None] * count, [0] * count),
-        lambda: manager.run(batch_size=CONCURRENCY),
+        lambda concurrency: manager.run(batch_size=concurrency),
         manager.shutdown.set,
     )
     await connection.close()
@@ -91,12 +91,12 @@ async def procrastinate(address: str, watch: Stopwatch) -> AsyncIterator[Library
             await app.schema_manager.apply_schema_async()
         yield Library(
             lambda count: task.batch_defer_async(*[{}] * count),
-            lambda: app.run_worker_async(concurrency=CONCURRENCY, wait=False),
+            lambda concurrency: app.run_worker_async(concurrency=concurrency, wait=False),
             lambda: None,  # it returns when the queue is empty
         )
 
 
-async def main(name: str, address: str, action: str, count: str) -> None:
+async def main(name: str, address: str, action: str, count: str, concurrency: str) -> None:
     watch = Stopwatch(int(count))
     libraries = {each.__name__: each for each in (uring, pgqueuer, procrastinate)}
     async with libraries[name](address, watch) as library:
@@ -107,7 +107,7 @@ async def main(name: str, address: str, action: str, count: str) -> None:
         else:
             stopping = asyncio.create_task(watch.finished.wait())
             stopping.add_done_callback(lambda _: library.stop())
-            await library.work()
+            await library.work(int(concurrency))
     first, last = watch.readings
     print(json.dumps([last[0] - first[0], last[1] - first[1]]))
 

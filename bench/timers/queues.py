@@ -5,14 +5,15 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
 
 from bench.cluster import ClusterFailed
 from bench.workloads import Figures
 from contrib import ROOT
 
-QUEUE_WORKLOAD = "timers-queue"
+QUEUE_WORKLOADS = {"timers-queue": 8, "timers-queue-50": 50}
+"""The concurrency of each workload."""
 QUEUE_PEERS = ("pgqueuer", "procrastinate")
 JOBS_MAX = 5000
 WAIT_SECONDS = 600
@@ -25,30 +26,42 @@ class Queue(NamedTuple):
     address: str
     cpu_seconds: Callable[[], float]
     """Returns the CPU time that the servers have used."""
+    environment: Mapping[str, str]
 
 
-def _run_program(queue: Queue, action: str, jobs: int) -> tuple[float, float, float]:
-    """Return the jobs per second, and the CPU time of the client and the servers for each."""
-    command = [sys.executable, "-m", "bench.timers.queue_program", queue.library, queue.address]
-    before = queue.cpu_seconds()
+def run_program(name: str, environment: Mapping[str, str], module: str, *arguments: object) -> Any:
+    """Return the JSON that a program of this package prints for the system ``name``."""
     done = subprocess.run(
-        [*command, action, str(jobs)],
+        [sys.executable, "-m", f"bench.timers.{module}", *map(str, arguments)],
         cwd=ROOT,
+        env=environment,
         capture_output=True,
         text=True,
         timeout=WAIT_SECONDS,
     )
     if done.returncode:
-        raise ClusterFailed(f"{queue.name}: {done.stderr.strip()[-500:]}")
-    seconds, client = json.loads(done.stdout)
+        raise ClusterFailed(f"{name}: {done.stderr.strip()[-500:]}")
+    return json.loads(done.stdout)
+
+
+def backlog(keys: int) -> int:
+    """Return the number of jobs that are due together."""
+    return min(max(keys // 20, 2), JOBS_MAX)
+
+
+def _measure(queue: Queue, action: str, jobs: int, concurrency: int) -> tuple[float, float, float]:
+    """Return the jobs per second, and the CPU time of the client and the servers for each."""
+    arguments = (queue.library, queue.address, action, jobs, concurrency)
+    before = queue.cpu_seconds()
+    seconds, client = run_program(queue.name, queue.environment, "queue_program", *arguments)
     return jobs / seconds, client / jobs * 1e6, (queue.cpu_seconds() - before) / jobs * 1e6
 
 
-def store_and_run(queue: Queue, keys: int) -> Figures:
+def store_and_run(queue: Queue, keys: int, concurrency: int) -> Figures:
     """Store jobs with one call, and then run them in one worker."""
-    jobs = min(max(keys // 20, 2), JOBS_MAX)
-    store_rate, producer, storing = _run_program(queue, "store", jobs)
-    job_rate, worker, running = _run_program(queue, "run", jobs)
+    jobs = backlog(keys)
+    store_rate, producer, storing = _measure(queue, "store", jobs, concurrency)
+    job_rate, worker, running = _measure(queue, "run", jobs, concurrency)
     return {
         "store_rate": store_rate,
         "store_cpu_us": producer + storing,

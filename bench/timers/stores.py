@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from bench.cluster import cpu_seconds_of, fetch
+from bench.timers.worker import BLOCKING
 from bench.uring import Uring
 from tests.support.postgres import Postgres
 from uring.client.sync import Client
@@ -62,6 +63,7 @@ class UringStore:
     def __init__(self, cluster: Uring) -> None:
         self.name, self.environment = cluster.name, cluster.environment
         self.cpu_seconds = cluster.cpu_seconds
+        self._cluster = cluster
         self.address, self._port = ",".join(cluster.endpoints), cluster.ports[0]
         self._client = Client(*cluster.endpoints, timeout=60)
 
@@ -72,6 +74,17 @@ class UringStore:
         for first in range(0, len(times), self._BATCH):
             dues = (datetime.fromtimestamp(it, UTC) for it in times[first : first + self._BATCH])
             self._client.timers(timers).set_many({os.urandom(12).hex(): {"at": it} for it in dues})
+
+    def add_blocking(self, timers: str, count: int) -> None:
+        """Add timers that are due immediately, and whose jobs wait until they are released."""
+        self._client.timers(timers).set_many({f"{BLOCKING}{n}": {"after": 0} for n in range(count)})
+
+    def revision(self) -> int:
+        return self._client.page("", None, 1).revision
+
+    def writes(self) -> float:
+        """Return the number of commands that were applied, whether or not they changed a key."""
+        return self._cluster.metric(self._cluster.leader(), "uring_commands_applied_total")
 
     def count(self, timers: str) -> int:
         """Return the number of waiting timers, as the dashboard and the metrics get it."""

@@ -36,7 +36,7 @@ class Usage(NamedTuple):
 
 
 @frozen
-class _Workers:
+class Workers:
     store: Store
     timers: str
     processes: list[subprocess.Popen[str]]
@@ -46,6 +46,7 @@ class _Workers:
         answers = []
         for process in self.processes:
             print(request, file=process.stdin, flush=True)
+        for process in self.processes:
             if not (line := process.stdout.readline()):
                 raise ClusterFailed(f"{self.store.name}: a worker has ended")
             answers.append(json.loads(line))
@@ -63,12 +64,14 @@ class _Workers:
 
 
 @contextmanager
-def _running(store: Store, timers: str) -> Iterator[_Workers]:
-    command = [sys.executable, "-m", "bench.timers.worker", store.library, store.address, timers]
+def running(store: Store, timers: str, count: int = 0, library: str = "") -> Iterator[Workers]:
+    """Run workers, by default as many and of the kind that is usual for the store."""
+    library = library or store.library
+    command = [sys.executable, "-m", "bench.timers.worker", library, store.address, timers]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-    workers = _Workers(store, timers, [])
+    workers = Workers(store, timers, [])
     with ExitStack() as stack:
-        for _ in range(store.workers):
+        for _ in range(count or store.workers):
             process = subprocess.Popen(command, cwd=ROOT, env=store.environment(), **pipes)
             workers.processes.append(stack.enter_context(process))
             stack.callback(process.kill)
@@ -78,7 +81,9 @@ def _running(store: Store, timers: str) -> Iterator[_Workers]:
         )
         yield workers
         for process in workers.processes:
-            process.communicate()  # it leaves, so that the next workers have all shares
+            process.stdin.close()  # it leaves, so that the next workers have all shares
+        for process in workers.processes:
+            process.wait(WAIT_SECONDS)
 
 
 def prepare(store: Store, keys: int) -> None:
@@ -88,7 +93,7 @@ def prepare(store: Store, keys: int) -> None:
         store.add(timers, [tomorrow + number for number in range(count)])
 
 
-def _run(workers: _Workers, offsets: Sequence[float], lead: float) -> Figures:
+def run_timers(workers: Workers, offsets: Sequence[float], lead: float) -> Figures:
     """Measure timers that are due ``offsets`` after an instant, which is in ``lead`` seconds."""
     store, first = workers.store, round(time.time() + lead, 3)
     times = [round(first + each, 3) for each in offsets]
@@ -110,7 +115,7 @@ def _run(workers: _Workers, offsets: Sequence[float], lead: float) -> Figures:
     workers.wait_for("the jobs", have_begun)
     seconds, servers = time.time() - first, store.cpu_seconds() - servers_before
     if spare < 0:  # storing has delayed the runs
-        return _run(workers, offsets, 2 * (lead - spare))
+        return run_timers(workers, offsets, 2 * (lead - spare))
     delays.sort()
     if len(delays) > len(times) or delays[0] < 0:
         raise ClusterFailed(f"{store.name}: a timer has run twice, or early")
@@ -125,8 +130,8 @@ def _run(workers: _Workers, offsets: Sequence[float], lead: float) -> Figures:
 
 
 def _measure(store: Store, timers: str, offsets: Sequence[float]) -> Figures:
-    with _running(store, timers) as workers:
-        return _run(workers, offsets, lead=1 + len(offsets) / 2000)
+    with running(store, timers) as workers:
+        return run_timers(workers, offsets, lead=1 + len(offsets) / 2000)
 
 
 def steady(store: Store, settings: Settings) -> Figures:
@@ -146,7 +151,7 @@ def burst(store: Store, settings: Settings) -> Figures:
 def idle(store: Store, settings: Settings) -> Figures:
     """Compare the workers of many timers with those of few, at the same time."""
     seconds = LOADS * settings.seconds
-    with _running(store, MANY) as of_many, _running(store, FEW) as of_few:
+    with running(store, MANY) as of_many, running(store, FEW) as of_few:
         time.sleep(settings.seconds)  # they read their first timers
         before = of_many.usage(), of_few.usage()
         time.sleep(seconds)

@@ -89,6 +89,21 @@ class RunTests(TestCase):
             self.assertIn(f"| {cluster} / pgqueuer | {cluster} / procrastinate |", output)
 
     @slow
+    async def test_jobs_are_compared_with_a_baseline(self) -> None:
+        if not (find_spec("pgqueuer") and find_spec("psycopg") and find_programs()):
+            raise SkipTest("the extra bench or PostgreSQL is not installed")
+        baseline = Path(self.mktemp()).absolute()
+        shutil.copytree(SOURCE, baseline / "src")
+        sizes = ("--rounds=1", "--seconds=0.2", "--keys=4000")
+        output, errors, code = await self.bench(
+            "jobs", f"--baseline={baseline}", "--no-procrastinate", *sizes
+        )
+        self.assertEqual(code, 0, errors)
+        self.assertIn("| uring / baseline | uring / pgqueuer |", output)
+        for workload in ("queue", "queue-50", "cpu", "full", "workers", "outbox"):
+            self.assertRegex(output, rf"\| timers-{workload}( \| [0-9.,]+){{2}} \|")
+
+    @slow
     async def test_second_snapshot(self) -> None:
         """A second round would fail after the first one has taken minutes."""
         _, errors, code = await self.bench("snapshot")
