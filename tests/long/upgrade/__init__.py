@@ -6,4 +6,5 @@ and new workers must also take over each other's jobs and run each attempt exact
 
 ``scenario.py`` contains the steps, ``participant.py`` the clients, and ``checks.py`` the checks.
 ``job_worker.py`` and ``job_checks.py`` contain the workers and checks for timers and schedules.
+``mixed_workers.py`` is a separate run, which kills workers of several releases.
 """
