@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.support.memory_state import MemoryState
-from uring.keyspace import idempotency, keys, leases, queries, sorting, state_machine, txn
+from uring.keyspace import (
+    idempotency,
+    keys,
+    leases,
+    queries,
+    small_txn,
+    sorting,
+    state_machine,
+    txn,
+)
 from uring.keyspace.commands import (
     Compare,
     DeleteRange,
@@ -53,6 +62,7 @@ class TransactionTests(KeyspaceTestCase):
     def test_read_bytes(self):
         """A transaction whose result would be too large has no effect."""
         self.patch(txn, "RANGE_BYTES_MAX", 1000)
+        self.patch(small_txn, "BYTES_MAX", 500)
         self.assert_refused(Txn((), (Put(A, b""), *[Range(b"k0")] * 8)), "too_large")
         self.assert_refused(Txn((), (Put(A, bytes(600)), Range(A), Range(A))), "too_large")
 

@@ -10,12 +10,10 @@ from hypothesis import strategies as st
 
 from tests.keyspace.base import KeyspaceTestCase
 from tests.selection import slow
-from uring.keyspace import idempotency, leases, single_key, state_machine
+from uring.keyspace import idempotency, leases, state_machine
 from uring.keyspace.commands import (
-    CAS,
     KEEP_LEASE,
     Command,
-    Compare,
     DeleteRange,
     Expire,
     Grant,
@@ -23,10 +21,9 @@ from uring.keyspace.commands import (
     Put,
     Range,
     Revoke,
-    Txn,
 )
 from uring.keyspace.keys import AUTH
-from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from uring.keyspace.limits import KEY_BYTES_MAX
 
 NAMES = [b"ka", b"kb", b"k", b"", AUTH, b"k" * (KEY_BYTES_MAX + 1), b"k" * (KEY_BYTES_MAX + 2)]
 KEYS = st.just(b"ka") | st.sampled_from(NAMES)
@@ -46,34 +43,6 @@ ENDINGS = st.one_of(
     st.builds(Expire, LEASES, st.integers(0, 1)),
     st.builds(Put, st.sampled_from([b"ka", b"kz"]), st.just(b""), LEASES),
 )
-
-
-@st.composite
-def single_key_txns(draw):
-    """Return a transaction that is about one key, or nearly so."""
-
-    def mostly(usual, *rare):
-        return st.integers(0, 7).flatmap(
-            lambda number: st.just(usual) if number < 7 else st.sampled_from(rare)
-        )
-
-    key = draw(st.sampled_from([b"ka", b"kb"]) | KEYS)
-    keys, ends = mostly(key, *NAMES), mostly(b"", b"kz", bytes(KEY_BYTES_MAX + 3))
-    values = mostly(b"v", None, bytes(VALUE_BYTES_MAX + 1))
-    puts = st.builds(Put, keys, values, st.sampled_from([0, 1, 2, KEEP_LEASE]))
-    ops = st.one_of(
-        puts,
-        st.builds(DeleteRange, keys, ends),
-        st.builds(Range, keys, ends, revision=mostly(0, 1)),
-        st.just(Txn((), (Put(key, b""),))),
-    )
-    target = draw(st.sampled_from(["create", "mod", "version", "lease", "value"]))
-    operands = st.sampled_from([b"v", b"leased"]) if target == "value" else st.integers(0, 3)
-    operand = draw(operands | st.sampled_from([0, b""]))
-    operator = draw(st.sampled_from(["=", "!=", "<", ">"]))
-    then, otherwise = draw(st.lists(puts | ops, max_size=1)), draw(st.lists(ops, max_size=1))
-    compare = Compare(key, target, operator, operand, draw(ends))
-    return Txn((compare,), tuple(then), tuple(otherwise), draw(st.sampled_from(["", CAS])))
 
 
 class FastPathTests(KeyspaceTestCase):
@@ -118,18 +87,3 @@ class FastPathTests(KeyspaceTestCase):
             with patch.object(idempotency, "new_names", lambda *arguments: []):
                 expected = self.outcome(commands)
             self.assertEqual(self.outcome(commands), expected)
-
-    @slow
-    @settings(deadline=None, max_examples=400)
-    @given(st.lists(single_key_txns(), min_size=1, max_size=4), st.integers(1, 2))
-    def test_single_key(self, commands, lease_keys_max):
-        """The work is the same, too, because it decides which commands are postponed."""
-
-        def outcome():
-            found, work = self.outcome(commands), self.machine.work
-            return found, work.parts, work.keys, work.size
-
-        with patch.object(leases, "LEASE_KEYS_MAX", lease_keys_max):
-            with patch.object(single_key, "apply", lambda *arguments: None):
-                expected = outcome()
-            self.assertEqual(outcome(), expected)

@@ -57,8 +57,9 @@ class PutTests(KeyspaceTestCase):
 
     def test_large_deletes(self) -> None:
         """A range with too much data is deleted in parts."""
-        from uring.keyspace import txn
+        from uring.keyspace import small_txn, txn
 
+        self.patch(small_txn, "BYTES_MAX", 500)
         self.patch(txn, "DELETED_BYTES_MAX", 1000)
         self.apply(Put(A, bytes(600)), Put(B, bytes(600)))
         self.assertIsInstance(self.one(DeleteRange(b"k", b"l")), Refused)

@@ -10,7 +10,16 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.keyspace.requests import Requests
 from tests.selection import slow
 from tests.support.memory_state import MemoryState
-from uring.keyspace import history, idempotency, keys, leases, queries, state_machine, txn
+from uring.keyspace import (
+    history,
+    idempotency,
+    keys,
+    leases,
+    queries,
+    small_txn,
+    state_machine,
+    txn,
+)
 from uring.keyspace.commands import Refused
 from uring.keyspace.entry_encoding import Proposal, encode
 from uring.keyspace.state_machine import RULES, StateMachine
@@ -26,6 +35,7 @@ LIMITS = {
         "RANGE_BYTES_MAX": READ,
         "TXN_PARTS_MAX": PARTS,
     },
+    small_txn: {"BYTES_MAX": SIZE // 4, "EARLIER_VALUE_BYTES_MAX": SIZE},
     state_machine: {
         "ENTRY_KEYS": KEYS // 2,
         "ENTRY_BYTES": ENTRY_BYTES,

@@ -8,7 +8,7 @@ from typing import Any
 
 from uring.keyspace import keys
 from uring.keyspace.commands import Compare, Txn
-from uring.keyspace.records import MISSING, KeyValue
+from uring.keyspace.records import KeyValue
 from uring.keyspace.state import Readable
 
 OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
@@ -17,7 +17,13 @@ OPERATORS: dict[str, Callable[[Any, Any], bool]] = {
     "<": operator.lt,
     ">": operator.gt,
 }
-_FIELDS = {"version": "version", "create": "create_revision", "mod": "mod_revision"}
+_FIELDS = {
+    "value": "value",
+    "version": "version",
+    "create": "create_revision",
+    "mod": "mod_revision",
+    "lease": "lease",
+}
 
 
 def outcomes(state: Readable, txn: Txn) -> list[bool]:
@@ -38,19 +44,18 @@ def _outcomes(state: Readable, txn: Txn) -> Iterator[bool]:
 
 def _holds(state: Readable, compare: Compare) -> bool:
     if not compare.end:
-        record = state.get(compare.key)
-        return holds_for(None if record is None else KeyValue(compare.key, record), compare)
+        return holds_for(state.get(compare.key), compare)
     is_missing = True
-    for item in keys.iterate(state, compare.key, compare.end):
-        if not holds_for(KeyValue(*item), compare):
+    for _, record in keys.iterate(state, compare.key, compare.end):
+        if not holds_for(record, compare):
             return False  # without reading the rest, which may be large
         is_missing = False
     return not is_missing or holds_for(None, compare)
 
 
-def holds_for(kv: KeyValue | None, compare: Compare) -> bool:
-    """Tell whether ``compare`` holds for one key; None stands for a missing one."""
-    if kv is None and compare.target == "value":
-        return False
-    value = getattr(kv or MISSING, _FIELDS.get(compare.target, compare.target))
+def holds_for(record: bytes | None, compare: Compare) -> bool:
+    """Tell whether ``compare`` holds for the record of one key; None stands for a missing one."""
+    if record is None:
+        return compare.target != "value" and OPERATORS[compare.operator](0, compare.operand)
+    value = getattr(KeyValue(compare.key, record), _FIELDS[compare.target])
     return OPERATORS[compare.operator](value, compare.operand)

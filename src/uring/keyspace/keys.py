@@ -131,6 +131,18 @@ def put(transaction: Transaction, command: Put, batch: Batch, label: str = "") -
     return PutResult(revision, None if old is None else KeyValue(name, old))
 
 
+def delete(
+    transaction: Transaction, name: bytes, record: bytes, batch: Batch, label: str = ""
+) -> DeleteResult:
+    """Do the same as :func:`delete_all` for one key, faster."""
+    revision = batch.revision + 1
+    transaction.delete(name)
+    batch.events.append(Change(revision, name, b"", record, label))
+    if record[0] >= LEASED:
+        leases.detach(transaction, lease_of(record), name)
+    return DeleteResult(revision, (KeyValue(name, record),))
+
+
 def delete_all(
     transaction: Transaction, items: Sequence[KeyValue], batch: Batch, label: str = ""
 ) -> DeleteResult:

@@ -68,6 +68,8 @@ def lease_of(record: bytes) -> int:
 def unpack(record: bytes) -> tuple[int, int, int, bytes]:
     """Return the create revision, the mod revision, the version and the value, in one step."""
     created, revision, version = _HEAD.unpack_from(record)
+    if created <= _REVISION_MAX:  # without a lease
+        return created, revision, version, record[_HEAD_BYTES:]
     return created & _REVISION_MAX, revision, version, record[value_start(record) :]
 
 

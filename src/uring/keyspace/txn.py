@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from attrs import define, field
 
-from uring.keyspace import comparisons, keys, leases, single_key, txn_validation
+from uring.keyspace import comparisons, keys, leases, small_txn, txn_validation
 from uring.keyspace.changes import FailedTxn
 from uring.keyspace.commands import (
     CAS,
@@ -58,7 +58,7 @@ class TooManyChanges(OverBudget):
 def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
     """Apply ``command`` as a whole, or refuse it."""
     before = len(batch.events)
-    if (result := single_key.apply(transaction, command, batch)) is not None:
+    if (result := small_txn.apply(transaction, command, batch)) is not None:
         return finish(command, result, batch, before)
     try:
         return attempt(transaction, command, batch)

@@ -56,6 +56,13 @@ def value_bytes(value: str | Base64) -> bytes:
     return value.encode() if isinstance(value, str) else value.base64
 
 
+def _name(key: str | Base64) -> bytes:
+    """Return the name of a key in a transaction.  Raises BadRequest."""
+    if type(key) is str and key.isascii():  # the decoder has checked its length
+        return CLIENT + key.encode()
+    return key_name(value_bytes(key))
+
+
 class Get(Read, frozen=True):
     key: Key
     consistency: Consistency = "linearizable"
@@ -253,7 +260,7 @@ class Comparison(Arguments, frozen=True):
     def request(self) -> Compare:
         target = _TARGETS.get(self.target, self.target)
         operand = self.to if isinstance(self.to, int) else value_bytes(self.to)
-        return Compare(key_name(value_bytes(self.key)), target, self.op, operand)
+        return Compare(_name(self.key), target, self.op, operand)
 
 
 class OperationArguments(Arguments, frozen=True):
@@ -282,18 +289,18 @@ class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
                 '{"then": [{"Put": {"key": "a", "store": "b"}}]}'
             )
         return commands.Txn(
-            tuple(each.request() for each in self.compare),
+            tuple(map(Comparison.request, self.compare)),
             tuple(map(_operation, self.then)),
             tuple(map(_operation, self.otherwise)),
         )
 
     def outcome(self, result: commands.TxnResult) -> Outcome:
-        results = [key_to_json(found(each)) for each in result.results]
+        results = [item and key_to_json(item) for item in map(found, result.results)]
         data = {"succeeded": result.succeeded, "revision": result.revision, "results": results}
         return 200, data, None
 
     def size(self, result: commands.TxnResult) -> int:
-        return sum([_size(found(each)) for each in result.results])
+        return sum(map(_size, filter(None, map(found, result.results))))
 
     def pieces(self, result: commands.TxnResult) -> Iterator[bytes]:
         """Yield the JSON of the outcome, with at most one key in each piece."""
@@ -314,7 +321,8 @@ class Txn(TxnBody, frozen=True):
 
 def _operation(operation: Operation) -> Op:
     ((kind, arguments),) = operation.items()
-    name, store = key_name(value_bytes(arguments.key)), arguments.store
+    name = _name(arguments.key)
+    store = arguments.store
     if kind == "Put":
         if store is UNSET:
             raise BadRequest("Put needs the field store")
@@ -326,9 +334,9 @@ def _operation(operation: Operation) -> Op:
 
 def found(result: Any) -> KeyValue | None:
     """Return the key that an operation found, or that it has changed."""
-    if isinstance(result, commands.PutResult):
+    if type(result) is commands.PutResult:
         return result.previous
-    items = result.items if isinstance(result, commands.RangeResult) else result.previous  # type: ignore[union-attr]
+    items = result.items if type(result) is commands.RangeResult else result.previous
     return items[0] if items else None
 
 

@@ -8,7 +8,7 @@ import msgspec
 
 from uring.errors import BadRequest
 from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.keyspace.records import CLIENT, KeyValue, lease_of, unpack
+from uring.keyspace.records import CLIENT, LEASED, KeyValue, unpack
 
 dumps = msgspec.json.Encoder().encode
 """Returns a value as JSON.  Keys and values of clients go through :func:`text_or_base64` first."""
@@ -36,12 +36,12 @@ def key_to_json(item: KeyValue | None) -> dict[str, Any] | None:
         return None
     created, revision, version, value = unpack(item.record)
     found: dict[str, Any] = {
-        "key": text_or_base64(item.key),
+        "key": text_or_base64(item.name[1:]),
         "value": text_or_base64(value),
         "created": created,
         "revision": revision,
         "version": version,
     }
-    if lease := lease_of(item.record):
-        found["lease"] = lease
+    if item.record[0] & LEASED:
+        found["lease"] = item.lease
     return found

@@ -11,7 +11,7 @@ from uring.api.schema.values import dumps, key_to_json, text_or_base64
 from uring.keyspace import keys
 from uring.keyspace.changes import Change, Event
 from uring.keyspace.commands import CAS, Put, Range
-from uring.keyspace.records import CLIENT
+from uring.keyspace.records import CLIENT, value_start
 from uring.keyspace.state import Readable
 from uring.ring import views
 from uring.ring.events import events as ring_events
@@ -88,12 +88,13 @@ def _with_ends(batch: Sequence[Notification]) -> Iterator[tuple[Notification, bo
 
 def _key_event(event: Event) -> dict[str, Any]:
     if isinstance(event, Change):
-        item, old = event.kv, previous_value(event.previous)
-        about = {"scope": 0, "key": text_or_base64(event.name[1:])}
-        if item is None:
-            return {"Delete": {**about, "old": old}}
+        key = text_or_base64(event.name[1:])
+        old = text_or_base64(event.old[value_start(event.old) :]) if event.old else None
+        if not event.new:
+            return {"Delete": {"scope": 0, "key": key, "old": old}}
         kind = "Cas" if event.label == CAS else "Put"
-        return {kind: {**about, "new": text_or_base64(item.value), "old": old}}
+        value = text_or_base64(event.new[value_start(event.new) :])
+        return {kind: {"scope": 0, "key": key, "new": value, "old": old}}
     txn, check = event.txn, event.txn.compares[0].operand
     (new,) = (op.value for op in (*txn.then, *txn.otherwise) if isinstance(op, Put))
     return {
