@@ -4,16 +4,20 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count, islice
 from threading import Event
+from unittest import mock
 
+from sqlalchemy import event
 from sqlalchemy.orm import sessionmaker
 
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cluster
 from tests.integrations.sqlalchemy.support import Base
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client import GiveUp
+from uring.client import GiveUp, endpoint_override
+from uring.client.jobs.timers.changes import change_timers
+from uring.client.sync import Client
 from uring.errors import DiskFull
-from uring.integrations.sql import outbox_fences
+from uring.integrations.sql import outbox, outbox_fences, outbox_relay
 from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key
 from uring.integrations.sql.outbox_table import OutboxTable, timer_digest
 from uring.integrations.sqlalchemy import Database
@@ -104,6 +108,64 @@ class SqliteTests(OutboxTestCase):
         self.assertEqual(self.stored(), {})
         self.relay()
         self.assertEqual(self.stored(), {other: None})
+
+    def count_fence_reads(self):
+        return self.enterContext(
+            mock.patch.object(outbox_relay, "read_fences", wraps=outbox_fences.read_fences)
+        )
+
+    def test_commit_claims_and_deletes_without_further_reads(self):
+        def note(connection, cursor, statement, *arguments):
+            statements.append(statement.split()[0])
+
+        statements = []
+        self.commit(self.timers.set, "a", after=60)
+        reads = self.count_fence_reads()
+        with self.sessions.begin() as session:
+            self.timers.set(session, *neighbours("a", 1), after=60)
+            event.listen(self.engine, "before_cursor_execute", note)
+        self.assertEqual([each for each in statements if each != "PRAGMA"], ["UPDATE", "DELETE"])
+        self.assertEqual((reads.call_count, len(self.stored())), (0, 2))
+
+    def test_fence_is_read_first_while_another_process_writes_it(self):
+        other = Database(self.enterContext(Client()), self.sessions, Base.metadata)
+
+        def take_turns():
+            for timers in self.timers, other.timers("reminders"):
+                self.commit(timers.set, "a", after=60, data=(data := next(numbers)))
+                self.assertEqual(self.stored(), {"a": data})
+
+        numbers = count()
+        take_turns()
+        take_turns()
+        with mock.patch.object(outbox_relay, "change_timers", wraps=change_timers) as changes:
+            take_turns()
+        self.assertEqual(changes.call_count, 2)
+
+    def test_direct_change_interrupts_a_relay_that_has_recalled_its_fence(self):
+        def claim_and_interfere(table, *arguments):
+            interfering.restore()
+            claimed = table.claim_and_read(*arguments)
+            self.sql("DELETE FROM uring_outbox")  # as by a relay of 0.5, which leaves no receipt
+            self.timers.cancel(None, "a")
+            return claimed
+
+        self.commit(self.timers.set, "a", after=60)
+        interfering = self.patch(OutboxTable, "claim_and_read", claim_and_interfere)
+        self.commit(self.timers.set, "a", after=60)
+        self.assertEqual(self.stored(), {})
+
+    def test_late_commit_leaves_rows_to_the_background_with_their_commit_time(self):
+        self.patch(endpoint_override, "is_active", lambda: False)
+        self.patch(outbox, "RELAY_SECONDS", -1)
+        self.patch(outbox, "BATCH_ROWS", 2)
+        idle = self.patch(OutboxTable, "claim_leftovers", lambda table: [])
+        self.commit(self.timers.set_many, {name: {"after": 60} for name in "abcde"})
+        self.assertEqual(self.stored(), {})
+        wait_until(lambda: not self.sql("SELECT 1 FROM uring_outbox WHERE committed IS NULL"))
+        idle.restore()
+        wait_until(lambda: len(self.stored()) == 5)
+        self.assertEqual(len({timer.due for timer in self.timers.list()}), 1)
 
     def test_concurrent_direct_changes_of_one_timer_all_succeed(self):
         with ThreadPoolExecutor(4) as threads:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -34,15 +34,15 @@ class RelayHook(Hook):
 
     using: str
     digests: list[str]
-    of_transaction: set[str]
+    of_transaction: dict[str, str]
 
     def __call__(self) -> None:
         if connections[self.using].in_atomic_block:  # a test has captured the hook
             self.apply()
         elif self.of_transaction:
-            digests = sorted(self.of_transaction)
+            sets = self.of_transaction.copy()
             self.of_transaction.clear()
-            Outbox(DjangoBackend(self.using)).after_commit(digests)
+            Outbox(DjangoBackend(self.using)).after_commit(sets)
 
     def apply(self) -> None:
         Outbox(DjangoBackend(self.using)).flush(self.digests)
@@ -86,11 +86,11 @@ def _is_in_test_case(connection: BaseDatabaseWrapper, depth: int) -> bool:
     return bool(blocks) and getattr(blocks[depth], "_from_testcase", False)
 
 
-def relay_on_commit(connection: BaseDatabaseWrapper, digests: Iterable[str]) -> None:
+def relay_on_commit(connection: BaseDatabaseWrapper, sets: Mapping[str, str]) -> None:
     earlier = (hook for _, hook, _ in reversed(connection.run_on_commit))
-    shared = next((each.of_transaction for each in earlier if isinstance(each, RelayHook)), set())
-    hook = RelayHook(connection.alias, list(digests), shared)
-    shared.update(hook.digests)
+    shared = next((each.of_transaction for each in earlier if isinstance(each, RelayHook)), {})
+    hook = RelayHook(connection.alias, list(sets), shared)
+    shared.update(sets)
     # An atomic job has not failed if its process dies before a robust hook.  Tests need the errors.
     connection.on_commit(hook, robust=not _is_in_test_case(connection, 0))
 

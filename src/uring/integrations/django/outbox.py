@@ -23,7 +23,7 @@ from uring.integrations.django.lazy_client import context
 from uring.integrations.django.lent_connections import NoAnswer, borrowed, call_in_thread
 from uring.integrations.django.registry import jobs
 from uring.integrations.sql.backend import VENDORS
-from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.outbox_table import Backlog, Row
 from uring.integrations.sql.table_access import Access
 
@@ -84,7 +84,7 @@ def change_timers(
         reason = "the outbox needs PostgreSQL, or SQLite 3.35 or later"
     elif Outbox(DjangoBackend(chosen.alias)).add(DjangoConnection(chosen.alias), rows):
         _has_outbox[chosen.alias] = True
-        relay_on_commit(chosen, [row.digest for row in rows])
+        relay_on_commit(chosen, sets_by_digest(rows))
         return None
     else:
         reason = (

@@ -156,7 +156,7 @@ def skip_superseded(backend: Backend, run: Run) -> None:
     backend.log.info("%s is skipped: it was cancelled or replaced", run.title)
     mark_skipped(run)
     # Relay the change first, so that the run is not recorded as finished.
-    Outbox(backend).after_commit([timer_digest(run.name, str(run.timer))])
+    Outbox(backend).after_commit({timer_digest(run.name, str(run.timer)): run.name})
 
 
 def _call(job: Callable[[], object]) -> object:

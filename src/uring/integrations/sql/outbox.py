@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Iterable
+import math
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TypeVar
@@ -34,11 +36,26 @@ from uring.recipes.timers import Keys
 T = TypeVar("T")
 ANSWER_SECONDS = 0.3
 """How long a commit waits for the cluster before leaving its rows to the background relay."""
+RELAY_SECONDS = 0.5
+"""How long a commit keeps relaying before it leaves the other rows to the background relay."""
 BUSY_SECONDS = 0.1
 """How long to wait for SQLite's write lock after a commit.  The job of the timer that was just set
 may already be holding that lock.
 """
 _POLL_SECONDS = 0.05
+
+
+def sets_by_digest(rows: Iterable[Row]) -> dict[str, str]:
+    """Return what a commit hook must keep of ``rows``: their digests and their timer sets."""
+    return {row.digest: row.set_name for row in rows}
+
+
+def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
+    """Sorted digests would be slower, because a batch would then share only a few fences."""
+    grouped = defaultdict(list)
+    for digest, timers in sets.items():
+        grouped[timers].append(digest)
+    return [(timers, it) for timers in grouped for it in batched(grouped[timers], BATCH_ROWS)]
 
 
 @frozen
@@ -53,13 +70,16 @@ class Outbox:
             running.before_own_changes(rows)
         return write_rows(self.backend, connection, rows)
 
-    def after_commit(self, digests: Collection[str]) -> None:
-        """Relay a committed transaction's rows.  This waits only briefly, and never raises."""
+    def after_commit(self, sets: Mapping[str, str]) -> None:
+        """Relay a committed transaction's rows.  This waits only briefly, and never raises.
+
+        ``sets`` comes from :func:`sets_by_digest`.
+        """
         backend = self.backend
         sweeper = None
         try:
             sweeper = backend.wait(Sweeper.of(backend))
-            if self._relay_quickly(sweeper, list(digests)):
+            if self._relay_quickly(sweeper, sets):
                 return
         except RowBusy:
             pass
@@ -68,30 +88,47 @@ class Outbox:
         if sweeper is not None:
             backend.wait(sweeper.start())
 
-    def _relay_quickly(self, sweeper: Sweeper, digests: list[str]) -> bool:
+    def _relay_quickly(self, sweeper: Sweeper, sets: Mapping[str, str]) -> bool:
         """Return whether the rows are gone."""
-        patience = self.backend.context.timeout if endpoint_override.is_active() else ANSWER_SECONDS
-        table = OutboxTable(self.backend, BUSY_SECONDS)
+        context = self.backend.context
+        is_test = endpoint_override.is_active()
+        relay = Relay(
+            OutboxTable(self.backend, BUSY_SECONDS),
+            self._ask_briefly,
+            seconds=context.timeout if is_test else ANSWER_SECONDS,
+            known_fences=sweeper.known_fences,
+            deadline=math.inf if is_test else context.runtime.seconds() + RELAY_SECONDS,
+        )
         now = self._now_ms()
         is_done = True
-        for batch in batched(digests, BATCH_ROWS):
-            relay = Relay(table, self._ask_briefly, patience)
-            for timers, claims in by_set(table.claim(batch, now)).items():
-                try:
-                    if not sweeper.unreachable:
-                        relay.relay(timers, claims)
-                except DiskFull:
-                    pass  # the sweeper reports it
-                except (UringError, TimeoutError) as error:
-                    if isinstance(error, UringError) and not is_cluster_outage(error):
-                        raise
-                    sweeper.unreachable = timers
-                    self.backend.log.warning(
-                        "timers remain in the outbox until the cluster is available: %s", error
-                    )
-            if sweeper.unreachable or (relay.deleted < len(batch) and table.read(batch)):
+        for timers, digests in _batches(sets):
+            if relay.is_late:
+                sweeper.note_commit(digests, now)
+                is_done = False
+            elif not self._relay_batch(sweeper, relay, timers, digests, now):
                 is_done = False
         return is_done
+
+    def _relay_batch(
+        self, sweeper: Sweeper, relay: Relay, timers: str, digests: Collection[str], now: int
+    ) -> bool:
+        if sweeper.unreachable:
+            relay.table.claim(digests, now)  # an outage must not lengthen the timers' delays
+            return False
+        expected = relay.deleted + len(digests)
+        try:
+            relay.claim_and_relay(timers, digests, now)
+        except DiskFull:
+            return False  # the sweeper reports it
+        except (UringError, TimeoutError) as error:
+            if isinstance(error, UringError) and not is_cluster_outage(error):
+                raise
+            sweeper.unreachable = timers
+            self.backend.log.warning(
+                "timers remain in the outbox until the cluster is available: %s", error
+            )
+            return False
+        return relay.deleted == expected or not relay.table.read(digests)
 
     def _ask_briefly(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:
         context = self.backend.context

@@ -51,8 +51,8 @@ class _Value(Stored, frozen=True):
 @frozen
 class Fence:
     key: str
-    is_unchanged: dict[str, Any]
-    """The condition that nobody else has written to the key since."""
+    is_unchanged: tuple[dict[str, Any], ...]
+    """The conditions that nobody else has written to the key since."""
     receipts: tuple[Receipt, ...] = ()
     continues: bool = False
     """Whether its last writer may apply more rows without reading them again."""
@@ -60,9 +60,10 @@ class Fence:
     @classmethod
     def of(cls, key: str, item: Item | None) -> Self:
         if item is None:
-            return cls(key, compare(key, "revision", 0))
+            return cls(key, (compare(key, "revision", 0),))
         value = _Value.of(item) or _Value((), continues=True)  # 0.5 stores only a token
-        return cls(key, compare(key, "revision", item.revision), value.receipts, value.continues)
+        is_unchanged = compare(key, "revision", item.revision)
+        return cls(key, (is_unchanged,), value.receipts, value.continues)
 
     def unrelayed(self, row: Row) -> TimerChange | None:
         """Return the part of ``row`` that has no receipt.  None if there is none to decode."""
@@ -86,7 +87,7 @@ class Fence:
             return None
         receipts = (*foreign, *needed, new)[-RECEIPTS_MAX:]
         is_unchanged = compare(self.key, "value", _Value(receipts, continues).encode())
-        return Fence(self.key, is_unchanged, receipts, continues)
+        return Fence(self.key, (is_unchanged,), receipts, continues)
 
     def store(self) -> dict[str, Any]:
         return put_op(self.key, _Value(self.receipts, self.continues).encode())
@@ -118,7 +119,7 @@ async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCall
     wanted = sorted({fence_key(keys, digest) for digest in digests})
     fences = list((await read_fences(keys, wanted, calls)).values())
     for each in calls._tries("the outbox of the timers"):
-        conditions = [fence.is_unchanged for fence in fences]
+        conditions = [condition for fence in fences for condition in fence.is_unchanged]
         if (await each.txn(conditions, [fence.interrupt() for fence in fences])).succeeded:
             return
         current = await read_fences(keys, [fence.key for fence in fences], each)

@@ -1,9 +1,9 @@
 """Applies outbox rows to the cluster, each only once, and never an older one after a newer one.
 
-Each timer maps to one of its set's 64 fence keys.  A relay reads the fence key first, and the
-outbox row second.  It then applies the change only if the fence key is unchanged, and writes a
-receipt to that key in the same transaction.  If a relay with a newer row commits first, the slower
-relay is therefore rejected, and has to reread the row.
+Each timer maps to one of its set's 64 fence keys.  A relay reads or recalls the fence key first,
+and reads the outbox row second.  It then applies the change only if the fence key is unchanged, and
+writes a receipt to that key in the same transaction.  If a relay with a newer row commits first,
+the slower relay is therefore rejected, and has to reread the row.
 
 The timer's own key cannot serve as the fence, because it is deleted when the timer finishes or is
 cancelled.  No database lock is held during requests to the cluster.
@@ -11,10 +11,11 @@ cancelled.  No database lock is held during requests to the cluster.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Protocol, TypeVar, cast
+from typing import NamedTuple, Protocol, TypeVar, cast
 
 from attrs import define, evolve, field
 
@@ -25,6 +26,7 @@ from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key, read_fences
+from uring.integrations.sql.outbox_known_fences import KnownFences
 from uring.integrations.sql.outbox_table import Claim, OutboxTable, Row
 from uring.recipes.timers import Keys
 
@@ -45,6 +47,12 @@ def by_set(claims: Iterable[Claim]) -> dict[str, list[Claim]]:
     return grouped
 
 
+class _Snapshot(NamedTuple):
+    fences: dict[str, Fence]
+    rows: dict[str, Row]
+    """The claimed rows and those that the receipts name, as read after the fences."""
+
+
 @define
 class Relay:
     """Relays rows, and keeps the outcome, which is also valid after an error."""
@@ -53,6 +61,9 @@ class Relay:
     ask: Ask
     seconds: float
     """How long to keep retrying changes that conflict with other relays."""
+    known_fences: KnownFences = field(factory=KnownFences)
+    deadline: float = math.inf
+    """The time after which no further round of changes begins."""
     deleted: int = field(default=0, init=False)
     applied: list[Row] = field(factory=list, init=False)
     """The rows that have reached the cluster, whether or not they could be deleted."""
@@ -61,29 +72,50 @@ class Relay:
 
     def relay(self, timers: str, claims: Collection[Claim]) -> None:
         """Apply and delete the claimed rows of one timer set."""
+        self._relay(Keys(timers), {each.digest: each.change_id for each in claims}, None)
+
+    def claim_and_relay(self, timers: str, digests: Collection[str], now: int) -> None:
+        """Relay rows that were committed ``now``, with as few round trips as possible."""
         keys = Keys(timers)
-        waiting = {each.digest: each.change_id for each in claims}
+        wanted = _fence_keys(keys, digests)
         try:
-            self._relay(keys, waiting)
+            fences = self.known_fences.recall(wanted) or self._read_fences(keys, wanted)
+        except Exception:
+            self.table.claim(digests, now)  # an outage must not lengthen the timers' delays
+            raise
+        claimed = self.table.claim_and_read(digests, now, _named_digests(fences))
+        self._database = claimed.identity
+        rows = {row.digest: row for row in (*claimed.rows, *claimed.others)}
+        waiting = {row.digest: row.change_id for row in claimed.rows}
+        self._relay(keys, waiting, _Snapshot(fences, rows))
+
+    @property
+    def is_late(self) -> bool:
+        return self.table.backend.context.runtime.seconds() > self.deadline
+
+    def _relay(self, keys: Keys, claimed: Mapping[str, str], first: _Snapshot | None) -> None:
+        try:
+            self._retry_conflicts(keys, claimed, first or self._read(keys, claimed))
         except DiskFull:
-            self._cancel_without_receipts(keys, waiting)
+            self._cancel_without_receipts(keys, claimed)
             raise
 
-    def _relay(self, keys: Keys, waiting: dict[str, str]) -> None:
+    def _retry_conflicts(self, keys: Keys, waiting: Mapping[str, str], snapshot: _Snapshot) -> None:
         backend = self.table.backend
         runtime = backend.context.runtime
-        deadline = runtime.seconds() + self.seconds
+        deadline = min(runtime.seconds() + self.seconds, self.deadline)
         pause = _FIRST_PAUSE_SECONDS
         while True:
-            waiting = {row.digest: row.change_id for row in self._try(keys, waiting)}
+            waiting = {row.digest: row.change_id for row in self._try(keys, waiting, snapshot)}
             if not waiting or runtime.seconds() > deadline:
                 return
             backend.wait(runtime.sleep(runtime.uniform(0, pause)))
             pause = min(2 * pause, _PAUSE_SECONDS_MAX)
+            snapshot = self._read(keys, waiting)
 
-    def _try(self, keys: Keys, claimed: Mapping[str, str]) -> list[Row]:
+    def _try(self, keys: Keys, claimed: Mapping[str, str], snapshot: _Snapshot) -> list[Row]:
         """Relay the rows, and return those whose fences another process has changed."""
-        fences, rows = self._read(keys, claimed)
+        fences, rows = snapshot
         queues: dict[str, deque[tuple[Row, TimerChange]]] = defaultdict(deque)
         relayed_before = []
         for row in _still_current(claimed, rows):
@@ -105,15 +137,19 @@ class Relay:
                 before = fences[key]
                 if after := before.adding(self._receipt(row), rows, continues=bool(queue)):
                     fences[key] = after
-                    conditions = [before.is_unchanged]
+                    conditions = before.is_unchanged
                     changes[row] = evolve(change, conditions=conditions, also=[after.store()])
             applied = []
             for row, result in zip(changes, self._change(keys, [*changes.values()]), strict=True):
+                key = fence_key(keys, row.digest)
                 if result.is_applied:
                     applied.append(row)
+                    self.known_fences.remember(fences[key], result.revision)
                 else:
-                    refused += [row, *(each for each, _ in queues.pop(fence_key(keys, row.digest)))]
+                    refused += [row, *(each for each, _ in queues.pop(key))]
             self._delete(applied, rows)
+            if self.is_late:
+                break
             queues = {key: queue for key, queue in queues.items() if queue}
         return refused
 
@@ -135,17 +171,18 @@ class Relay:
             fence = fences[fence_key(keys, row.digest)]
             change = fence.unrelayed(row)
             if change is not None and (change.is_cancellation or change.resets):
-                changes.append(TimerChange(change.name, None, conditions=[fence.is_unchanged]))
+                changes.append(TimerChange(change.name, None, conditions=fence.is_unchanged))
         self._change(keys, changes)
 
-    def _read(
-        self, keys: Keys, digests: Collection[str]
-    ) -> tuple[dict[str, Fence], dict[str, Row]]:
-        """Read the timers' fences, and then their rows and those that the fences' receipts name."""
-        wanted = sorted({fence_key(keys, digest) for digest in digests})
+    def _read(self, keys: Keys, digests: Collection[str]) -> _Snapshot:
+        fences = self._read_fences(keys, _fence_keys(keys, digests))
+        rows = self.table.read(sorted({*digests, *_named_digests(fences)}))
+        return _Snapshot(fences, {row.digest: row for row in rows})
+
+    def _read_fences(self, keys: Keys, wanted: Collection[str]) -> dict[str, Fence]:
         fences = self.ask(partial(read_fences, keys, wanted))
-        named = {receipt.digest for fence in fences.values() for receipt in fence.receipts}
-        return fences, {row.digest: row for row in self.table.read(sorted({*digests, *named}))}
+        self.known_fences.check(fences.values())
+        return fences
 
     def _receipt(self, row: Row) -> Receipt:
         series = cast("Series", row.series)
@@ -162,6 +199,14 @@ class Relay:
     def _store_keep(self, keys: Keys, rows: Iterable[Row]) -> None:
         if (keep := next((row.keep for row in rows if row.keep is not None), None)) is not None:
             self.ask(lambda _: store_keep(self.table.backend.context, keys, keep))
+
+
+def _fence_keys(keys: Keys, digests: Iterable[str]) -> list[str]:
+    return sorted({fence_key(keys, digest) for digest in digests})
+
+
+def _named_digests(fences: Mapping[str, Fence]) -> list[str]:
+    return sorted({receipt.digest for fence in fences.values() for receipt in fence.receipts})
 
 
 def _still_current(claimed: Mapping[str, str], rows: Mapping[str, Row]) -> list[Row]:

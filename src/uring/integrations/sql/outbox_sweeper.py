@@ -6,7 +6,9 @@ Workers do this continuously.  Other processes do it only until they have caught
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from functools import partial
 from typing import TypeVar
 
@@ -14,6 +16,7 @@ from uring.client.errors import is_transient
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
+from uring.integrations.sql.outbox_known_fences import KnownFences
 from uring.integrations.sql.outbox_problems import OutboxProblems
 from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_table import CLAIM_SECONDS, OutboxTable
@@ -45,6 +48,9 @@ class Sweeper:
     def __init__(self, backend: Backend) -> None:
         self.unreachable: str | None = None
         """The timer set whose relay timed out, if any.  While it is set, commits do not wait."""
+        self.known_fences = KnownFences()
+        """For the relays after commits."""
+        self._commit_times: deque[tuple[Collection[str], int]] = deque()
         self._backend = backend
         self._runtime = backend.context.runtime
         self._state = backend.context.state
@@ -74,6 +80,10 @@ class Sweeper:
         if not self._is_running:
             self._is_running = True
             self._runtime.spawn(self._serve())
+
+    def note_commit(self, digests: Collection[str], time: int) -> None:
+        """Have the next sweep store the commit time of a batch of rows."""
+        self._commit_times.append((digests, time))
 
     async def stop(self) -> None:
         self._is_stopped = True
@@ -130,6 +140,7 @@ class Sweeper:
 
     def _sweep(self) -> bool:
         """Relay one batch, and return whether that has removed any row."""
+        self._store_commit_times()
         if self.unreachable is not None:
             self._probe(Keys(self.unreachable))
         if not self._can_write():
@@ -151,6 +162,13 @@ class Sweeper:
             self._problems.check_backlog()
         self._problems.sweep_succeeded()
         return relay.deleted > 0
+
+    def _store_commit_times(self) -> None:
+        while self._commit_times and not self._is_stopped:
+            # After a failure, the delays start when the rows are claimed.
+            with suppress(RowBusy):
+                self._table.set_commit_time(*self._commit_times.popleft())
+            self._last_progress = self._runtime.seconds()
 
     def _can_write(self) -> bool:
         access = self._table.access()

@@ -26,7 +26,9 @@ from uring.integrations.sql.backend import (
 from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.row_locks import busy_timeout
 from uring.integrations.sql.table_access import (
+    IDENTITY,
     Access,
+    as_identity,
     database_identity,
     has_table,
     outbox_access,
@@ -130,6 +132,16 @@ class Claim(NamedTuple):
     timers: str
 
 
+class Claimed(NamedTuple):
+    """The result of :meth:`OutboxTable.claim_and_read`."""
+
+    rows: list[Row]
+    others: list[Row]
+    """The rows that were asked for, but not claimed."""
+    identity: str | None
+    """That of the outbox, or None if no row was claimed."""
+
+
 def timer_digest(timers: str, name: str) -> str:
     return digest_of(f"{timers}/{name}")
 
@@ -206,6 +218,20 @@ def read_rows(connection: Connection, prefix: str, digests: Collection[str]) -> 
     return [Row(*each) for each in found]
 
 
+def _claiming(committed: str) -> str:
+    return (
+        f"UPDATE {{table}} SET committed = COALESCE(committed, {committed}), "
+        f"claimed_until = {{now}} + {CLAIM_SECONDS * 1000}"
+    )
+
+
+def _on_unlocked_rows(statement: str, condition: str, returned: str) -> str:
+    return (
+        f"{statement} WHERE digest IN (SELECT digest FROM {{table}} WHERE prefix = :prefix "
+        f"AND {condition} {{skip_locked}}) RETURNING {returned}"
+    )
+
+
 @frozen
 class OutboxTable:
     """The queries that relays run.  Each query is its own transaction, and skips locked rows.
@@ -224,8 +250,10 @@ class OutboxTable:
     def identity(self) -> str:
         """Return a short value that differs between any two outboxes."""
         with self._connect() as connection:
-            parts = *database_identity(connection), connection.outbox_table, self.backend.prefix
-        return digest_of(repr(parts))[:12]
+            return self._identity(connection, database_identity(connection))
+
+    def _identity(self, connection: Connection, database: tuple[str, ...]) -> str:
+        return digest_of(repr((*database, connection.outbox_table, self.backend.prefix)))[:12]
 
     def discard_read_only_connection(self) -> None:
         """After a failover, only a new connection can reach the database that accepts writes."""
@@ -266,17 +294,50 @@ class OutboxTable:
         """
         listed, parameters = sql_list("digest", digests)
         condition = f"digest IN {listed}" + ("" if force else " AND claimed_until <= {now}")
-        return self._claim(condition, ":now", now=now, **parameters)
+        return self._write(_claiming(":now"), condition, now=now, **parameters)
+
+    def claim_and_read(
+        self, digests: Collection[str], now: int, others: Collection[str]
+    ) -> Claimed:
+        """Like :meth:`claim`, but return the whole rows, and also read the rows ``others``.
+
+        Those have usually been deleted, in which case this takes only one statement.
+        """
+        listed, parameters = sql_list("digest", digests)
+        named, more = sql_list("other", others)
+        count = f"(SELECT COUNT(*) FROM {{table}} WHERE prefix = :prefix AND digest IN {named})"
+        statement = _on_unlocked_rows(
+            _claiming(":now"),
+            f"digest IN {listed} AND claimed_until <= {{now}}",
+            f"{count}, {{identity}}, {', '.join(Row._fields)}",
+        )
+        with self._connect() as connection:
+            found = self._execute_on(connection, statement, now=now, **parameters, **more)
+        if not found:
+            return Claimed([], [], None)
+        rows = [Row._make(each[2:]) for each in found]
+        existing, database, *_ = found[0]
+        unread = {*others} - {row.digest for row in rows}
+        is_complete = existing == len(others) - len(unread)
+        identity = self._identity(connection, as_identity(connection, database))
+        return Claimed(rows, [] if is_complete else self.read(sorted(unread)), identity)
+
+    def set_commit_time(self, digests: Collection[str], time: int) -> None:
+        """Set the missing commit time of these rows, unless they were written after ``time``."""
+        listed, parameters = sql_list("digest", digests)
+        condition = f"digest IN {listed} AND committed IS NULL AND called <= :time"
+        self._write("UPDATE {table} SET committed = :time", condition, time=time, **parameters)
 
     def claim_leftovers(self) -> list[Claim]:
-        condition = (
-            f"claimed_until <= {{now}} AND created <= {{now}} - {GRACE_SECONDS * 1000} "
-            f"ORDER BY claimed_until LIMIT {BATCH_ROWS}"
-        )
+        condition = f"claimed_until <= {{now}} AND created <= {{now}} - {GRACE_SECONDS * 1000}"
         # An idle worker must not take SQLite's write lock.
-        if not self._execute(f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition}"):
+        if not self._execute(
+            f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition} LIMIT 1"
+        ):
             return []
-        return self._claim(condition, "called + {now} - created")  # this clock may be wrong
+        # Rows are inserted in the order of their digests, so neighbours would share few fences.
+        condition += f" ORDER BY claimed_until, change_id LIMIT {BATCH_ROWS}"
+        return self._write(_claiming("called + {now} - created"), condition)  # clocks may differ
 
     def delete(self, rows: Collection[Row]) -> list[str]:
         """Delete ``rows`` unless they are locked or have changed, and return their digests."""
@@ -286,19 +347,9 @@ class OutboxTable:
         deleted = self._write("DELETE FROM {table}", condition, **parameters, **more)
         return [each.digest for each in deleted]
 
-    def _claim(self, condition: str, committed: str, **parameters: object) -> list[Claim]:
-        update = (
-            f"UPDATE {{table}} SET committed = COALESCE(committed, {committed}), "
-            f"claimed_until = {{now}} + {CLAIM_SECONDS * 1000}"
-        )
-        return self._write(update, condition, **parameters)
-
     def _write(self, statement: str, condition: str, **parameters: object) -> list[Claim]:
-        found = self._execute(
-            f"{statement} WHERE digest IN (SELECT digest FROM {{table}} WHERE prefix = :prefix "
-            f"AND {condition} {{skip_locked}}) RETURNING digest, change_id, timers",
-            **parameters,
-        )
+        template = _on_unlocked_rows(statement, condition, "digest, change_id, timers")
+        found = self._execute(template, **parameters)
         return [Claim(digest, change_id, unquoted(timers)) for digest, change_id, timers in found]
 
     @contextmanager
@@ -309,10 +360,16 @@ class OutboxTable:
 
     def _execute(self, template: str, **parameters: object) -> list[Any]:
         with self._connect() as connection:
-            vendor = connection.vendor
-            statement = template.format(
-                table=connection.outbox_table, now=_NOW[vendor], skip_locked=_SKIP_LOCKED[vendor]
-            )
-            limit = busy_timeout(self.backend, connection, self.busy_seconds)
-            with limit if vendor == "sqlite" else nullcontext():
-                return connection.execute(statement, prefix=self.backend.prefix, **parameters)
+            return self._execute_on(connection, template, **parameters)
+
+    def _execute_on(self, connection: Connection, template: str, **parameters: object) -> list[Any]:
+        vendor = connection.vendor
+        statement = template.format(
+            table=connection.outbox_table,
+            now=_NOW[vendor],
+            skip_locked=_SKIP_LOCKED[vendor],
+            identity=IDENTITY[vendor],
+        )
+        limit = busy_timeout(self.backend, connection, self.busy_seconds)
+        with limit if vendor == "sqlite" else nullcontext():
+            return connection.execute(statement, prefix=self.backend.prefix, **parameters)

@@ -13,6 +13,11 @@ from typing import NamedTuple
 
 from uring.integrations.sql.backend import Backend, Connection, driver_codes
 
+IDENTITY = {
+    "postgresql": "EXTRACT(EPOCH FROM pg_postmaster_start_time()) || ' ' || current_database()",
+    "sqlite": "(SELECT file FROM pragma_database_list WHERE name = 'main')",
+}
+"""The SQL expression whose value :func:`as_identity` takes."""
 _shared_tables: dict[Backend, str] = {}
 """The qualified name of the relays' table, for the databases that have several outbox tables."""
 
@@ -60,13 +65,12 @@ def outbox_access(backend: Backend, connection: Connection | None = None) -> Acc
 
 def database_identity(connection: Connection) -> tuple[str, ...]:
     """Return a value that no other database has.  It changes when the server restarts."""
-    if connection.vendor == "sqlite":
-        [(path,)] = connection.execute("SELECT file FROM pragma_database_list WHERE name = 'main'")
-        return socket.gethostname(), path
-    [(started, name)] = connection.execute(
-        "SELECT CAST(EXTRACT(EPOCH FROM pg_postmaster_start_time()) AS TEXT), current_database()"
-    )
-    return started, name
+    [(value,)] = connection.execute(f"SELECT {IDENTITY[connection.vendor]}")
+    return as_identity(connection, value)
+
+
+def as_identity(connection: Connection, value: str) -> tuple[str, ...]:
+    return (socket.gethostname(), value) if connection.vendor == "sqlite" else (value,)
 
 
 def _find_outbox(backend: Backend, connection: Connection | None) -> _Found:

@@ -17,7 +17,7 @@ from uring.client.argument_checks import check_number, check_text
 from uring.client.jobs.timers.records import Replace
 from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.backend import core_of
-from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.table_access import Access, database_identity, table_access
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
@@ -101,7 +101,7 @@ class Core:
         if not self.outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
         hook = CommitHooks.add(session, self, _RelayHook(self.outbox))
-        hook.digests.update(row.digest for row in rows)
+        hook.sets.update(sets_by_digest(rows))
 
     def _outbox_connection(self, session: Any) -> SessionConnection:
         """Return the connection through which ``session`` writes to the table that relays read."""
@@ -127,10 +127,10 @@ class Core:
 @define
 class _RelayHook:
     outbox: Outbox
-    digests: set[str] = field(factory=set)
+    sets: dict[str, str] = field(factory=dict)
 
     def __call__(self) -> None:
-        self.outbox.after_commit(sorted(self.digests))
+        self.outbox.after_commit(self.sets)
 
 
 def _missing(table: str) -> InvalidRequestError:

@@ -12,7 +12,7 @@ from tests.long.sim.jobs.database import Database, SimBackend, in_thread, wait
 from tests.long.sim.jobs.timer_model import PREFIX
 from tests.long.sim.jobs.timers import TimerWorkload
 from uring.integrations.sql.atomic_jobs import AtomicJob
-from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set
 
@@ -115,7 +115,7 @@ class OutboxWorkload(TimerWorkload):
         outbox = Outbox(self.backend(process))
         outbox.add(connection, rows)
         connection.when_committed.append(partial(self._committed, process, call))
-        connection.on_commit(partial(outbox.after_commit, [row.digest for row in rows]))
+        connection.on_commit(partial(outbox.after_commit, sets_by_digest(rows)))
 
     def _committed(self, process, call):
         process.note(f"commits {call.name} version {call.version}")

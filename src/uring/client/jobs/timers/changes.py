@@ -115,6 +115,8 @@ class Changed(NamedTuple):
     existed: bool
     before: Record | None
     stored: Record | None
+    revision: int = 0
+    """The revision of the transaction, if one has succeeded."""
 
 
 async def change_timers(
@@ -257,8 +259,9 @@ class _Pending:
             self.comparisons.append(compare(self.keys.history + name, "revision", revision))
         return add_cancellation(self.keys, name, history, old, process_name(), self.now, self.keep)
 
-    def succeed(self) -> None:
-        self.result = self._planned
+    def succeed(self, revision: int) -> None:
+        planned = self._planned
+        self.result = Changed(True, planned.existed, planned.before, planned.stored, revision)
 
     def learn(self, found: Mapping[str, Item]) -> None:
         """Take the keys that a failed transaction has read."""
@@ -310,7 +313,7 @@ async def _send(calls: KeyCalls, batch: Sequence[_Pending], with_reads: bool) ->
         if not done.succeeded:
             each.learn(found)
             continue
-        each.succeed()
+        each.succeed(done.revision)
         if each.is_blind:
             await _clean_index(calls, each, found.get(each.keys.timer + each.change.name))
 
