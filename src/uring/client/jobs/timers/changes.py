@@ -220,6 +220,8 @@ class _Pending:
     result: Changed | None = None
     comparisons: list[dict[str, Any]] = field(factory=list)
     writes: list[dict[str, Any]] = field(factory=list)
+    characters: int = 0
+    """The approximate size of the planned try."""
     is_blind: bool = False
     _planned: Changed = field(init=False)
 
@@ -230,8 +232,12 @@ class _Pending:
 
     def plan(self) -> None:
         """Prepare the next try, or set the result if there is nothing to write."""
-        keys, change, name, old = self.keys, self.change, self.change.name, Record.of(self.timer)
-        new, exists = change.applied_to(old, ClaimInfo.of(self.claim)), self.timer is not None
+        keys = self.keys
+        change = self.change
+        name = change.name
+        exists = self.timer is not None
+        old = Record.of(self.timer)
+        new = change.applied_to(old, ClaimInfo.of(self.claim))
         self._planned = Changed(True, exists, old, new)
         self.is_blind = self.is_contended and change.replace is True and change.overwrites(old)
         self.comparisons = list(change.conditions)
@@ -247,6 +253,10 @@ class _Pending:
                 changes = keys.changes(name, old, new, self.claim is not None)
         if change.is_cancellation:
             changes = {**changes, **self._record_cancellation(old)}
+        self.characters = sum(map(len, filter(None, changes.values())))
+        self.characters += 6 * len(name.encode())  # in keys
+        for each in change.also:
+            self.characters += len(each["Put"]["store"]) if "Put" in each else 0
         self.writes = [*as_operations(changes), *change.also]
         if exists and not self.writes and not change.conditions:
             self.result = self._planned
@@ -287,12 +297,9 @@ def _take_batch(queue: deque[_Pending]) -> list[_Pending]:
         pending = queue[0]
         pending.plan()
         if pending.result is None:
-            comparisons, writes = (
-                comparisons + len(pending.comparisons),
-                writes + len(pending.writes),
-            )
-            characters += sum(len(it["Put"]["store"]) for it in pending.writes if "Put" in it)
-            characters += 6 * len(pending.change.name.encode())  # in keys
+            comparisons += len(pending.comparisons)
+            writes += len(pending.writes)
+            characters += pending.characters
             if batch and (max(comparisons, writes) > OPERATIONS_MAX or characters > CHARACTERS_MAX):
                 break
             batch.append(pending)

@@ -20,6 +20,7 @@ from uring.recipes.timers import Record
 UNLESS_WAITING: Final = "unless_waiting"
 Replace: TypeAlias = bool | Literal["unless_waiting"]
 """Whether setting a timer replaces an existing one."""
+_NO_DATA = msgspec.Raw(b"null")
 
 
 def check_replace(replace: Any) -> Replace:
@@ -108,7 +109,7 @@ def make_record(
     data: Any,
 ) -> Record:
     """Build a new timer's record, or raise ValueError or TypeError.  ``now`` is in seconds."""
-    if sum(each is not None for each in (after, at, cron, every)) != 1:
+    if [after is None, at is None, cron is None, every is None].count(False) != 1:
         raise InvalidValue("a timer needs exactly one of after=SECONDS, at=, cron= and every=")
     if missed not in ("all", "last"):
         raise InvalidValue(f'for a timer, missed must be "all" or "last", not {missed!r}')
@@ -121,4 +122,5 @@ def make_record(
     else:
         timetable = make_timetable(cron, every, zone, int(now * 1000))
         due = timetable.after(int(now * 1000))
-    return Record(os.urandom(12).hex(), due, due, timetable, missed, msgspec.Raw(encode_data(data)))
+    encoded = _NO_DATA if data is None else msgspec.Raw(encode_data(data))
+    return Record(os.urandom(12).hex(), due, due, timetable, missed, encoded)
