@@ -4,7 +4,7 @@ import gc
 
 from tests.client.jobs.test_timers import TimersTestCase
 from uring.client.health import OUTAGE_SECONDS
-from uring.client.jobs.batching import Writer
+from uring.client.jobs.batching import RepeatableCalls
 from uring.errors import Forbidden, Unavailable
 
 
@@ -31,7 +31,7 @@ class HealthTests(TimersTestCase):
         async def refuse(*arguments):
             raise Forbidden("no")
 
-        refusing, process = self.patch(Writer, "write", refuse), self.worker()
+        refusing, process = self.patch(RepeatableCalls, "_txn", refuse), self.worker()
         self.set("a", after=0)
         self.clock.run_for(1)
         refusing.restore()

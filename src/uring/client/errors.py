@@ -18,6 +18,8 @@ from uring.runtime.errors import Unreachable as Unreachable
 from uring.runtime.errors import WrongCertificate as WrongCertificate
 
 RETRY_SECONDS = 0.25
+MALFORMED = (AttributeError, KeyError, TypeError, ValueError)
+"""What parsing raises for a response that has another shape."""
 
 
 class InvalidType(BadRequest, TypeError):
@@ -58,7 +60,7 @@ def parsing(answer: object, expected: str) -> Iterator[None]:
     """Convert errors raised while the block parses ``answer`` into ProtocolError."""
     try:
         yield
-    except (AttributeError, KeyError, TypeError, ValueError) as error:
+    except MALFORMED as error:
         raise ProtocolError(f"the response is not {expected}: {answer!r:.200}") from error
 
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from attrs import frozen
 
-from uring.client.jobs.claim import JobSession
 from uring.client.jobs.lifecycle import Service
+from uring.client.jobs.session import JobSession
 from uring.client.problems import reported_problems
 
 if TYPE_CHECKING:

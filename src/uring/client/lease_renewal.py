@@ -103,24 +103,22 @@ class HeldLease:
     def discard(self) -> None:
         """Revoke the lease in the background, as soon as the cluster is reachable.
 
-        Call this only when all work that relies on the lease has finished, or is protected by an
-        :meth:`in_use` block.
+        Call this only when all work that relies on the lease has finished, or is protected by
+        :meth:`add_user`.
         """
         self.stop()
         self._is_discarded = True
         if self.id and not self._users:
             self.calls.former.add(self.calls, self.id, self.own_key)
 
-    @contextmanager
-    def in_use(self) -> Iterator[None]:
-        """Prevent :meth:`discard` from revoking the lease until the block exits."""
+    def add_user(self) -> None:
+        """Prevent :meth:`discard` from revoking the lease until :meth:`remove_user` is called."""
         self._users += 1
-        try:
-            yield
-        finally:
-            self._users -= 1
-            if self._is_discarded:
-                self.discard()
+
+    def remove_user(self) -> None:
+        self._users -= 1
+        if self._is_discarded:
+            self.discard()
 
     def stop(self) -> None:
         """Stop renewing the lease and detach the witness, so that the lease expires."""
@@ -134,13 +132,19 @@ class HeldLease:
     def killed_after(self, seconds: float) -> Iterator[None]:
         """Have the witness kill this process if the block takes longer than ``seconds``."""
         kill_at = self.runtime.seconds() + seconds
-        insort(self._kill_times, kill_at)
-        self._set_kill_time()
+        self.move_kill_time(None, kill_at)
         try:
             yield
         finally:
-            self._kill_times.remove(kill_at)
-            self._set_kill_time()
+            self.move_kill_time(kill_at, None)
+
+    def move_kill_time(self, old: float | None, new: float | None) -> None:
+        """Have the witness kill this process at the time ``new``, instead of ``old``."""
+        if old is not None:
+            self._kill_times.remove(old)
+        if new is not None:
+            insort(self._kill_times, new)
+        self._set_kill_time()
 
     def _set_kill_time(self) -> None:
         self._times[KILL_AT] = self._kill_times[0] if self._kill_times else 0.0

@@ -6,7 +6,7 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from uring.client.errors import parsing
+from uring.client.errors import MALFORMED, parsing
 from uring.client.transport.requests import Status
 from uring.client.values import Value, from_json, key_from_json
 
@@ -74,7 +74,7 @@ class TxnResult:
 
 
 def parse_item(found: Any) -> Item:
-    with parsing(found, "a key"):
+    try:
         return Item(
             key_from_json(found["key"]),
             from_json(found["value"]),
@@ -83,6 +83,9 @@ def parse_item(found: Any) -> Item:
             int(found.get("lease", 0)),
             int(found.get("version", 0)),
         )
+    except MALFORMED:
+        with parsing(found, "a key"):  # only now, because entering it costs as much as the parsing
+            raise
 
 
 def parse_txn(found: Any) -> TxnResult:

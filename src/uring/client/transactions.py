@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from uring.client.errors import InvalidType
-from uring.client.values import Value, from_json, key_from_json, key_to_json, to_json, value_bytes
+from uring.client.values import Value, from_json, key_to_json, to_json, value_bytes
 
 if TYPE_CHECKING:
     from uring.client.results import Item
@@ -46,18 +46,6 @@ def get_op(key: str) -> dict[str, Any]:
 def delete_op(key: str) -> dict[str, Any]:
     """Build a transaction operation that deletes ``key``."""
     return {"Delete": {"key": key_to_json(key)}}
-
-
-def without_keys(
-    operations: Sequence[dict[str, Any]], prefixes: tuple[str, ...]
-) -> list[dict[str, Any]]:
-    """Return the operations whose keys start with none of ``prefixes``."""
-
-    def key_of(operation: dict[str, Any]) -> str:
-        (fields,) = operation.values()
-        return key_from_json(fields["key"])
-
-    return [each for each in operations if not key_of(each).startswith(prefixes)]
 
 
 def holds(comparison: Mapping[str, Any], item: Item | None) -> bool:

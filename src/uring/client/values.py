@@ -61,5 +61,7 @@ def key_to_json(key: str) -> Any:
 
 
 def key_from_json(found: Any) -> str:
+    if type(found) is str:
+        return found
     key = from_json(found)
     return key if isinstance(key, str) else key.decode(errors="surrogateescape")

@@ -14,7 +14,7 @@ from uring.recipes.locks import GROUPS_PREFIX, is_lock_key
 from uring.recipes.partitions import kind_of
 from uring.recipes.schedules.keys import LIVE, RUN
 
-_TIMER_WORKER = re.compile(timers.PREFIX.encode() + rb"([^/]+)/worker/[^/]+")
+_TIMER_WORKER = re.compile(timers.PREFIX.encode() + rb"([^/]+)/(worker|full)/[^/]+")
 
 
 def is_running(key: bytes, lease: int) -> bool:
@@ -59,4 +59,4 @@ def is_run_key(key: bytes) -> bool:
 def claims_of(key: bytes) -> bytes | None:
     """Return the prefix of the claims that a worker of timers can have; None for other keys."""
     found = _TIMER_WORKER.fullmatch(key)
-    return None if found is None else key[: found.end(1)] + b"/run/"
+    return None if found is None or found[2] != b"worker" else key[: found.end(1)] + b"/run/"

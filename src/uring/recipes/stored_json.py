@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Protocol, Self, TypeVar
 
 import msgspec
@@ -17,9 +18,14 @@ class HasValue(Protocol):
 def decode(kind: type[T], value: str | bytes) -> T | None:
     """Ignore unknown fields, and return None for a value that is not of this ``kind``."""
     try:
-        return msgspec.json.decode(value, type=kind)
+        return _decoder(kind).decode(value)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
+
+
+@cache
+def _decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
+    return msgspec.json.Decoder(kind)
 
 
 class Stored(msgspec.Struct, frozen=True, omit_defaults=True):

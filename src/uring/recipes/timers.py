@@ -230,11 +230,14 @@ class Keys:
         self.run, self.failed = f"{self.prefix}run/", f"{self.prefix}failed/"
         self.worker, self.options = f"{self.prefix}worker/", f"{self.prefix}options"
         self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
-        self.history_prefixes = (self.history, self.expiry)
+        self.full = f"{self.prefix}full/"
         self.outbox = f"{self.prefix}outbox/"
 
     def worker_key(self, lease: int) -> str:
         return lock_key(self.worker.removesuffix("/"), lease)
+
+    def full_key(self, lease: int) -> str:
+        return lock_key(self.full.removesuffix("/"), lease)
 
     def due_before(self, time: int) -> str:
         """Return the end of the range of the index that has the times before ``time``."""

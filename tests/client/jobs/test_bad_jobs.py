@@ -14,6 +14,7 @@ from tests.support.simulated_process import ExactClock, Process
 from uring.client import Run, put_op
 from uring.client.jobs import execution as job_module
 from uring.client.jobs.batching import Writer
+from uring.client.jobs.job import STUCK_MAX
 from uring.client.jobs.schedules import runner
 from uring.client.jobs.schedules.claim_order import STAND_INS_MAX
 from uring.errors import Forbidden, Unavailable
@@ -217,7 +218,7 @@ class HangingTests(FleetTestCase):
         """It leaves a limited number of calls behind, and goes on when they end."""
         self.behaviour["job"] = HANG
         self.supervise(self.start, 1, 40)
-        self.assertEqual(len(self.starts), job_module.STUCK_MAX)
+        self.assertEqual(len(self.starts), STUCK_MAX)
         self.behaviour.clear()
         self.clock.run_for(2.5)
         self.assertEqual(self.dues("job")[-1], 42)

@@ -1,7 +1,7 @@
 """A history must not keep a full cluster full, and a worker says that it is stuck."""
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
-from uring.client.jobs.timers import history
+from uring.client.jobs.timers import history_cleanup
 from uring.errors import DiskFull
 
 
@@ -21,7 +21,7 @@ class FullClusterTests(TimersTestCase):
         self.set("a", after=60)
         self.done(self.timers.cancel("a"))
         self.engine.is_full = True
-        self.done(history.delete_history(self.admin.client._context, KEYS))
+        self.done(history_cleanup.delete_history(self.admin.client._context, KEYS))
         self.assertEqual(self.stored(), [])
 
     def test_finished_run_is_recorded_without_its_history_entry(self):
@@ -64,10 +64,10 @@ class FullClusterTests(TimersTestCase):
         self.assertIn("cannot start or record runs", worker.client.health().problems[0])
 
     def test_oldest_histories_are_deleted_beyond_the_limit(self):
-        self.patch(history, "NAMES_MAX", 3)
+        self.patch(history_cleanup, "NAMES_MAX", 3)
         self.worker()
         self.done(self.timers.set_many({f"{it}": {"after": 1 + it} for it in range(8)}))
-        self.clock.run_for(2 * history.COUNT_SECONDS + 5)
+        self.clock.run_for(2 * history_cleanup.COUNT_SECONDS + 5)
         self.assertEqual(self.keys(KEYS.history), [KEYS.history + name for name in "567"])
         self.assertEqual(len(self.keys(KEYS.expiry)), 3)
 

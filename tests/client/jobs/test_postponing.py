@@ -9,7 +9,12 @@ from uring.client import GiveUp, RateLimited, Snooze, problems
 from uring.client.jobs import stalls
 from uring.client.jobs.backoff import check_backoff
 from uring.client.jobs.results import RolledBack
-from uring.integrations.sql.preparation import begin_commit, begin_preparation, end_preparation
+from uring.integrations.sql.preparation import (
+    begin_commit,
+    begin_preparation,
+    end_preparation,
+    mark_skipped,
+)
 
 
 class ScriptedTestCase(TimersTestCase):
@@ -95,8 +100,8 @@ class TimerTests(ScriptedTestCase):
 
     def test_job_that_cannot_be_called_waits_and_is_reported(self):
         async def act(run):
-            run._is_preparing = self.clock.seconds() < 30
-            if run._is_preparing:
+            if self.clock.seconds() < 30:
+                begin_preparation(run)
                 raise OSError("connection refused")
 
         self.act = act
@@ -111,8 +116,9 @@ class TimerTests(ScriptedTestCase):
 
     def test_time_limit_does_not_count_before_the_job_is_called(self):
         async def act(run):
-            run._is_preparing = len(self.runs) == 1
-            await run._runtime.sleep(100 if run._is_preparing else 0)
+            if len(self.runs) == 1:
+                begin_preparation(run)
+                await run._runtime.sleep(100)
 
         self.act = act
         self.start(time_limit=2)
@@ -143,7 +149,7 @@ class TimerTests(ScriptedTestCase):
 
     def test_preparation_that_hangs_is_reported(self):
         async def act(run):
-            run._is_preparing = True
+            begin_preparation(run)
             await run._runtime.sleep(15)
 
         self.act = act
@@ -164,7 +170,7 @@ class TimerTests(ScriptedTestCase):
 
     def test_skipped_run_is_not_shown_as_succeeded(self):
         async def act(run):
-            run._is_skipped = True
+            mark_skipped(run)
 
         self.act = act
         self.start()

@@ -3,7 +3,7 @@
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
-from tests.client.jobs.test_bad_jobs import FleetTestCase
+from tests.client.jobs.test_bad_jobs import SLEEP, FleetTestCase
 from tests.selection import slow
 from uring.client import put_op
 from uring.client.jobs.timers.changes import as_operations
@@ -216,3 +216,45 @@ class StaleIndexTests(TimersTestCase):
         self.put(KEYS.due_key("a", 1000), Entry("overwritten").encode())
         self.clock.run_for(6)
         self.assertEqual((len(self.starts), self.stored()), (1, []))
+
+
+class SharingTests(TimersTestCase):
+    def delays(self, prefix):
+        starts = [each for each in self.starts if each.name.startswith(prefix)]
+        return [each.at - each.run.due.timestamp() for each in starts]
+
+    def test_idle_worker_immediately_takes_the_share_of_a_full_one(self):
+        self.behaviour["blocks"] = SLEEP
+        self.worker(concurrency=1)
+        self.set("blocks", after=0)
+        self.clock.run_for(1)
+        self.worker()
+        self.clock.run_for(1)
+        for number in range(10):
+            self.set(f"quick/{number}", after=0)
+            self.clock.run_for(0.2)
+        self.assertEqual(len(self.delays("quick")), 10)
+        self.assertLess(max(self.delays("quick")), 0.03)
+
+    def test_share_of_a_blocked_worker_does_not_wait_for_the_backlog_of_others(self):
+        self.behaviour["blocks"] = SLEEP
+        self.worker(concurrency=1)
+        self.set("blocks", after=0)
+        self.clock.run_for(1)
+        self.worker(seconds=0.1, concurrency=1)
+        self.set_many([f"early/{number}" for number in range(10)], 2)
+        self.set_many([f"late/{number}" for number in range(100)], 2.1)
+        self.clock.run_for(4)
+        self.assertEqual(len(self.delays("early")), 10)
+
+    def test_many_slow_workers_rarely_conflict(self):
+        for _ in range(8):
+            process = self.process(delay=lambda: 0.1)
+            process.client.timers("set").start(self.job(process))
+        self.clock.run_for(2)
+        for step in range(20):
+            self.set_many([f"{step}/{number}" for number in range(40)], 2 + step / 20)
+        self.cluster.asked.clear()
+        self.clock.run_for(6)
+        self.assertEqual((len(self.starts), self.stored()), (800, []))
+        self.assertLess(self.cluster.asked.count("Txn"), 1.6 * 800 / 8)

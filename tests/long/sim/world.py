@@ -98,6 +98,7 @@ class World:
     """One run."""
 
     spares = SPARES
+    journal_sizes = (1 << 16, 1 << 18, 1 << 20)
     has_key_users = True
     """Whether the clients that examine the nodes themselves take part."""
 
@@ -140,7 +141,7 @@ class World:
         self.late_copies = LateCopies(self)
         self.effects = Effects(self)
         ids = range(1, self.size + self.spares + 1)
-        sizes = (1 << 24,) if self.scripts.is_open else (1 << 16, 1 << 18, 1 << 20)
+        sizes = (1 << 24,) if self.scripts.is_open else self.journal_sizes
         size = self.random("journal").choice(sizes)
         # A follower writes all that is in flight as one record, so real nodes send far less than
         # fits into a journal.

@@ -39,7 +39,7 @@ from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
 from uring.client.jobs.time_arguments import check_zone
-from uring.client.jobs.timers.history import delete_history
+from uring.client.jobs.timers.history_cleanup import delete_history
 from uring.client.sync import Client
 from uring.inputs.files import InputError
 from uring.inputs.units import format_duration, parse_duration

@@ -54,7 +54,7 @@ def _stores(changes: Sequence[dict[str, Any]]) -> bool:
     return any("Put" in each for each in changes)
 
 
-class _RepeatableCalls(KeyCalls):
+class RepeatableCalls(KeyCalls):
     """Sends no idempotency keys, for each of which the nodes would store all results."""
 
     async def _write(
@@ -72,7 +72,7 @@ class Writer:
         self._calls = calls
         self._runtime = runtime
         self._no_space = no_space
-        self._repeatable_calls = _RepeatableCalls(calls._transport, calls._limits)
+        self._repeatable_calls = RepeatableCalls(calls._transport, calls._limits)
         self._waiting: dict[_Write, None] = {}
         self._sending: Task[None] | None = None
         self._is_closed = False
@@ -87,7 +87,7 @@ class Writer:
         changes: Sequence[dict[str, Any]],
         once: bool = False,
     ) -> Outcome:
-        """Apply ``changes`` to the keys of one schedule or timer if ``comparisons`` hold.
+        """Apply ``changes`` to the keys of one schedule if ``comparisons`` hold.
 
         The comparisons must test revisions for equality.  Normally they no longer hold once the
         changes are applied, which makes the request safe to retry.  If they would still hold, pass

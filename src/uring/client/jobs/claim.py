@@ -1,4 +1,4 @@
-"""Claims a run for this process, and records its outcome.
+"""Claims a scheduled run for this process, and records its outcome.
 
 Any request can be lost or delivered twice, so each transaction checks that the keys it depends on
 have not changed.
@@ -6,20 +6,18 @@ have not changed.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from attrs import define
 
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.batching import Outcome, Writer
-from uring.client.jobs.clock import JobClock
+from uring.client.jobs.session import JobSession
 from uring.client.lease_renewal import HeldLease
-from uring.client.problems import LapsingProblem, Problem
 from uring.client.results import Item
-from uring.client.session import Session
-from uring.client.transactions import compare, delete_op, put_op, without_keys
-from uring.errors import DiskFull, UringError
+from uring.client.transactions import compare, delete_op, put_op
+from uring.errors import UringError
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -29,60 +27,29 @@ Records: TypeAlias = Mapping[str, Item | None]
 """Maps each key to its stored Item, or to None if the key does not exist."""
 
 
-class JobSession(Session):
-    """A Session for running jobs.  It adds a clock for due times, and batches its writes."""
+class BatchingSession(JobSession):
+    """A session whose claims share their transactions."""
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
-        self._no_space = LapsingProblem(context, f"the worker in {folder}")
-        self.writer = Writer(self.calls, self.runtime, self._no_space)
-        self._unregistered = Problem(context, f"the worker in {folder}")
-        self.clock = JobClock(context, self.publish_soon)
-
-    def open(self, *tasks: Awaitable[None]) -> None:
-        super().open(*tasks, self.clock.follow())
-
-    async def _prepare(self) -> None:
-        await self.clock.compare(self.ttl)
-
-    async def publish(self) -> None:
-        try:
-            await super().publish()
-        except DiskFull as error:
-            self._unregistered.report(f"cannot register: {error}")
-            raise
-        self._unregistered.resolve()
+        self.writer = Writer(self.calls, self.runtime, self.no_space)
 
     def _on_closed(self) -> None:
+        super()._on_closed()
         self.writer.close()
-        self._no_space.resolve()
-        self._unregistered.resolve()
-
-    async def tried(self, work: Awaitable[object]) -> bool:
-        """Return whether ``work`` has succeeded; pause after a transient error."""
-        try:
-            await work
-        except UringError as error:
-            if not is_transient(error):
-                raise
-            await self.runtime.sleep(RETRY_SECONDS)
-            return False
-        return True
 
 
 @define(eq=False)
 class Claim:
-    """The exclusive right to run one attempt of the schedule or timer ``name``.
+    """The exclusive right to run one attempt of the schedule ``name``.
 
     The claim is represented by ``key``, which exists only during the attempt.
     """
 
-    session: JobSession
+    session: BatchingSession
     name: str
     key: str
     is_stopping: Callable[[], bool] = lambda: False
-    optional: tuple[str, ...] = ()
-    """The prefixes of keys that are not written while the cluster is full, such as a history."""
 
     async def acquire(
         self,
@@ -91,7 +58,6 @@ class Claim:
         changes: Operations,
         lease: HeldLease,
         *,
-        is_leased: bool = True,
         replaces: int = 0,
     ) -> Outcome | None:
         """Create the claim's key with a unique ``value``, and apply ``changes`` atomically.
@@ -101,7 +67,7 @@ class Claim:
         revision as ``replaces``.
         """
         is_free = compare(self.key, "revision", replaces)
-        put = put_op(self.key, value, lease.id if is_leased else 0)
+        put = put_op(self.key, value, lease.id)
         done = await self.retry_txn([*conditions, is_free], [*changes, put], lease)
         if done is None or done.revision:
             return done
@@ -154,8 +120,6 @@ class Claim:
             except UringError as error:
                 if not is_transient(error):
                     raise
-                if isinstance(error, DiskFull):
-                    changes = without_keys(changes, self.optional)
                 runtime.log.info("{name} waits: {error}", name=self.name, error=error)
             if lease is not None and lease is not session.lease:
                 break

@@ -67,6 +67,13 @@ class CrashIsolation:
 
     # -- during an attempt -----------------------------------------------------------------------
 
+    def enter_immediately(self, run: object) -> bool:
+        """Let a job that needs no mark start, unless another job's mark must be removed first."""
+        if self._is_marking or self._marked is not None:
+            return False
+        self._runs[run] = None
+        return True
+
     async def enter(self, run: object, mark: Mark | None, isolation_seconds: float) -> None:
         """Wait until a job may start.  Pass ``mark`` if one more crash would make the run fail."""
         if isolation_seconds:

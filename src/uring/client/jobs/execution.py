@@ -1,38 +1,40 @@
-"""Calls the job of a schedule or timer, and enforces its time limit."""
+"""Executes one attempt of a schedule's or timer's job, from its start to its result."""
 
 from __future__ import annotations
 
-import inspect
 import math
 import os
 import signal
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from uring.client.jobs.backoff import check_delay, default_backoff
-from uring.client.jobs.crash_isolation import CrashIsolation, Mark
+from uring.client.jobs.crash_isolation import Mark
 from uring.client.jobs.error_text import describe_error, describe_traceback
 from uring.client.jobs.hooks import call_async, call_blocking
+from uring.client.jobs.job import Job
 from uring.client.jobs.results import Result, RolledBack, gives_up, postponement
-from uring.client.jobs.retry_options import Options, Snooze
-from uring.client.jobs.run import RUN, Run
-from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS, Stalls
-from uring.client.rate_limits.rate_limit import RateLimited, join_queue
+from uring.client.jobs.retry_options import Snooze
+from uring.client.jobs.run import RUN, Phase, Run
+from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS
+from uring.client.lease_renewal import HeldLease
+from uring.client.rate_limits.rate_limit import RateLimited, granted_limits, join_queue
 from uring.client.witness.program import MARGIN
-from uring.recipes.retry_and_crash_rules import INTERRUPTION, TIMED_OUT, isolation_time
-from uring.runtime.base import Task
-
-if TYPE_CHECKING:
-    from uring.client.context import Context
+from uring.recipes.retry_and_crash_rules import (
+    INTERRUPTED,
+    INTERRUPTION,
+    TIMED_OUT,
+    isolation_time,
+)
+from uring.runtime.base import Cancellable
+from uring.runtime.thread_pool import InThread
 
 GRACE_SECONDS = 0.5
 """How long a job may keep running past its time limit before it counts as stuck."""
 RECORD_SECONDS = 1.0
 """The time allowed for recording a stuck job's failure before its process is killed."""
-STUCK_MAX = 8
-"""How many stuck calls of a job may be left running before they hold up new runs."""
+LOST = Result(0, INTERRUPTED)
 
 
 class Progress(NamedTuple):
@@ -45,239 +47,286 @@ class Progress(NamedTuple):
     snoozes: int
 
 
-Record: TypeAlias = Callable[[Result | None], Awaitable[None]]
+class Execution:
+    """Calls the job, enforces its time limit, and passes its Result to ``on_result``.
 
-
-class Job:
-    """Wraps the user's job function, and runs its attempts.
-
-    If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
-    exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns,
-    and when a pause ends.
+    The owner then records the result, and calls :meth:`finish`.  The job's own call is the only
+    task of an ordinary attempt.
     """
 
     def __init__(
         self,
-        context: Context,
-        title: str,
-        function: Callable[[Run], Any],
-        options: Options,
-        on_exit: Callable[[BaseException], None],
-        on_free: Callable[[], None],
+        job: Job,
+        run: Run,
+        lease: HeldLease,
+        progress: Progress,
+        on_result: Callable[[Result], None],
     ) -> None:
-        context.runtime.check_work(function)
-        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(f"{function!r} cannot be a job, because it contains `yield`")
-        self.options, self.isolation = options, CrashIsolation.of(context)
-        self.runs: dict[Run, None] = {}
-        """The runs that are currently in progress."""
-        self.stalls = Stalls(context, title, on_free)
-        self.stuck = 0
-        self.is_stopping = self._is_interrupted = False
-        self._context, self._runtime, self._function = context, context.runtime, function
-        self._on_exit, self._on_free = on_exit, on_free
-
-    def interrupt(self) -> None:
-        """Tell all running attempts to stop, including those claimed but not yet started."""
-        self._is_interrupted = True
-        for run in list(self.runs):
-            run._lose("its process is stopping")
-
-    async def attempt(self, run: Run, progress: Progress, mark: Mark, record: Record) -> None:
-        """Call the job, then call ``record`` with the Result, or with None if the run was lost."""
-        assert run._lease is not None
-        rules = self.options.rules
+        self.run = run
+        self.phase: Phase = "running"
+        self.began = math.inf
+        self.has_ended = False
+        self.is_skipped = False
+        """Whether an integration has found that the run is a duplicate, or was cancelled."""
+        self.in_thread: InThread | None = None
+        """Starts the thread of a blocking job; None for a new thread."""
+        self._job = job
+        self._lease = lease
+        self._runtime = run._runtime
+        self._progress = progress
+        self._on_result = on_result
+        self._deadline = math.inf
+        self._is_overdue = False
+        self._is_calling = False
+        self._is_stuck = False
+        self._is_failure_logged = False
+        self._cancel_call: Callable[[], object] | None = None
+        self._timer: Cancellable | None = None
+        self._kill_at: float | None = None
+        self._exit: BaseException | None = None
+        self._granted_limits: set[str] = set()
+        run._execution = self
+        rules = job.options.rules
         run.is_last_attempt = not rules.allows_retry(progress.failures + 1, progress.attempts)
-        with run._lease.in_use():
-            await self._attempt(run, progress, mark, record)
 
-    async def _attempt(self, run: Run, progress: Progress, mark: Mark, record: Record) -> None:
-        self.runs[run] = None
-        call: Task[BaseException | None] | None = None
-        try:
-            if self.options.rules.is_last(progress.attempts):
-                await self.isolation.enter(run, mark, isolation_time(progress.crashes) / 1000)
-            else:
-                await self.isolation.enter(run, None, 0)
-            if self._is_interrupted:
-                run._lose("its process is stopping")
-            began = self._runtime.seconds()
-            run._time_limit = self.options.time_limit or math.inf
-            run._start_clock()
-            self.stalls.watch(run)
-            call = self._runtime.start(self._call(run), run._returned)
-            await self._wait(run, call)
-            self._end(run)
-            await self._conclude(run, call, progress, self._runtime.seconds() - began, record)
-        except GeneratorExit:  # in a forked child, for example, which must not act for its parent
-            raise
-        except BaseException:
-            try:
-                if call is not None and not run._has_ended:
-                    run._lose("its process is stopping")
-                    with self._runtime.shielded():
-                        await self._wait(run, call)
-            finally:
-                self._end(run)
-                self._leave(run, call)
-            raise
-        self._leave(run, call)
+    # -- 1. starting the job ---------------------------------------------------------------------
 
-    def _leave(self, run: Run, call: Task[Any] | None) -> None:
-        """A job that is stuck counts as running until it returns."""
-        if call is None or call.is_done:
-            self.isolation.leave(run)
+    def start(self, mark: Mark) -> None:
+        """``mark`` stores whether the job runs alone, which matters in its last attempt."""
+        job = self._job
+        job.runs[self.run] = None
+        self._lease.add_user()
+        if job.options.rules.is_last(self._progress.attempts):
+            seconds = isolation_time(self._progress.crashes) / 1000
+            self._runtime.drive(job.isolation.enter(self, mark, seconds), self._begin)
+        elif job.isolation.enter_immediately(self):
+            self._begin()
+        else:
+            self._runtime.drive(job.isolation.enter(self, None, 0), self._begin)
 
-    async def _call(self, run: Run) -> BaseException | None:
+    def _begin(self, _: None = None, error: BaseException | None = None) -> None:
+        if self._job.is_interrupted or error is not None:
+            self.run._lose("its process is stopping")
+        self.began = self._runtime.seconds()
+        self._job.stalls.watch()
+        if self._job.options.time_limit:
+            self.restart_clock()
+            self._watch_deadline()
+        self._is_calling = True
+        self._cancel_call = self._runtime.drive(self._call(), self._on_return)
+        if self.run._loss is not None:  # in Twisted, the job may have lost its run already
+            self.on_loss()
+
+    async def _call(self) -> BaseException | None:
         """Return the error of the job, so that asyncio does not end its loop for SystemExit."""
+        run = self.run
+        function = self._job.function
         try:
             run._raise_loss()  # the process may have been stopped since its claim
             if self._runtime.has_blocking_work:
-                call = partial(call_blocking, self._function, run, self._log_failure)
-                await self._runtime.call_work(call, run)
+                await self._runtime.call_work(partial(self._call_in_thread, function), run)
             else:
-                await call_async(self._function, run, self._log_failure)
+                granted_limits.set(self._granted_limits)
+                await call_async(function, run, self._log_failure)
         except BaseException as error:
             return error
         return None
 
-    def _log_failure(self, run: Run, error: BaseException) -> None:
+    def _call_in_thread(self, function: Callable[[Any], Any], presented: Any) -> None:
+        granted_limits.set(self._granted_limits)
+        call_blocking(function, self.run, self._log_failure, presented)
+
+    def _log_failure(self, error: BaseException) -> None:
         """Log a failure while the hooks are open, so that it belongs to their trace and scope."""
         is_failure = not (isinstance(error, self._runtime.Cancelled) or postponement(error))
-        if is_failure and run.is_held and not run._is_preparing and describe_error(error):
-            run._is_failure_logged = True
-            self._runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
+        if is_failure and self.run.is_held and self.phase != "preparing" and describe_error(error):
+            self._is_failure_logged = True
+            self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
 
-    async def _wait(self, run: Run, call: Task[Any]) -> None:
-        """Wait until the job has ended, or is stuck.  Cancel it when the run is lost."""
-        assert run._lease is not None
-        while not call.is_done and run._loss is None:
-            with self._killed_if_stuck(run):  # the deadline moves once the job has been prepared
-                await run._changed.wait(self._until(run._deadline))
-            if not call.is_done:
-                run._check()
-        if call.is_done:
+    # -- 2. while it runs: its time limit, and the loss of its run -------------------------------
+
+    @property
+    def has_time_left(self) -> bool:
+        return self._deadline == math.inf or self._runtime.seconds() < self._deadline
+
+    def restart_clock(self) -> None:
+        """Give the job its whole time limit from now on.  This works in any thread."""
+        self._deadline = self._runtime.seconds() + (self._job.options.time_limit or math.inf)
+
+    def check(self) -> None:
+        """Notice a loss that only the clock shows."""
+        if self.run._loss is None and not self.has_time_left:
+            self._is_overdue = True
+            self.run._lose("it exceeded its time limit")
+        self._lease.check()
+
+    def _watch_deadline(self) -> None:
+        self._timer = None
+        self.check()
+        if self.run._loss is None:  # the deadline is still ahead, or has been moved
+            self._set_timer(self._deadline, self._watch_deadline)
+            if self._job.options.kills:  # the witness can also end a blocked event loop
+                self._set_kill_time(self._deadline + GRACE_SECONDS + RECORD_SECONDS)
+
+    def on_loss(self) -> None:
+        """Cancel the job, and give it some time to stop."""
+        cancel = self._cancel_call
+        if not self._is_calling or cancel is None:
             return
-        with self._killed_if_stuck(run):
-            call.cancel()
-            grace = self._until(run._deadline + GRACE_SECONDS)
-            if self.options.kills and not run._is_overdue:  # before the lease can end
-                grace = run._lease.ttl * MARGIN / 2
-            await call.wait(grace)
+        self._cancel_call = None
+        stuck_at = self._deadline + GRACE_SECONDS
+        if self._job.options.kills and not self._is_overdue:  # before the lease can end
+            stuck_at = self._runtime.seconds() + self._lease.ttl * MARGIN / 2
+        self._set_timer(stuck_at, self._on_stuck)
+        cancel()
 
-    def _killed_if_stuck(self, run: Run) -> AbstractContextManager[None]:
-        """Have the witness enforce ``on_stuck``, even if the event loop is blocked."""
-        if not self.options.kills or run._lease is None or run._deadline == math.inf:
-            return nullcontext()
-        latest = run._deadline + GRACE_SECONDS + RECORD_SECONDS
-        return run._lease.killed_after(latest - self._runtime.seconds())
+    def _set_timer(self, time: float, function: Callable[[], None]) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+        if time < math.inf:
+            delay = max(0.0, time - self._runtime.seconds())
+            self._timer = self._runtime.call_later(delay, function)
 
-    def _until(self, time: float) -> float | None:
-        return None if time == math.inf else max(0.0, time - self._runtime.seconds())
+    def _set_kill_time(self, time: float | None) -> None:
+        self._lease.move_kill_time(self._kill_at, time)
+        self._kill_at = time
 
-    def _end(self, run: Run) -> None:
-        self.runs.pop(run, None)
-        self.stalls.unwatch(run)
-        run._end()
+    # -- 3. its end ------------------------------------------------------------------------------
 
-    async def _conclude(
-        self,
-        run: Run,
-        call: Task[BaseException | None],
-        progress: Progress,
-        seconds: float,
-        record: Record,
-    ) -> None:
-        runtime = self._runtime
-        error = (call.error or call.result()) if call.is_done else None
-        if isinstance(error, runtime.Cancelled) and self.is_stopping:
-            run._lose("its process is stopping")
-        exits = isinstance(error, SystemExit | KeyboardInterrupt)
-        kills = self.options.kills and not call.is_done
-        result = await self._result(run, error, progress, seconds, kills or exits)
-        if not call.is_done:
-            self.stuck += 1
-            self.isolation.keep(run)
-            runtime.spawn(self._outlast(run, call))
-        if kills:
-            runtime.log.error(f"{RUN} is stuck, so this process is killed", **run._log_fields)
-            if result is not None:
-                await runtime.start(record(result)).wait(RECORD_SECONDS)
-            kill_process()
+    def _on_return(self, raised: BaseException | None, error: BaseException | None) -> None:
+        """``error`` is set if the task was cancelled before it began."""
+        self._is_calling = False
+        if self._is_stuck:
+            self._job.stuck -= 1
+            self._job.isolation.leave(self)
+            self._job.on_free()
             return
-        await record(result)
-        if error is not None and exits:
-            self._on_exit(error)
+        self.check()
+        self._deadline = math.inf  # the time limit does not apply to recording the result
+        error = error or raised
+        if isinstance(error, self._runtime.Cancelled) and self._job.is_stopping:
+            self.run._lose("its process is stopping")
+        if isinstance(error, SystemExit | KeyboardInterrupt):
+            self._exit = error
+        self._end()
+        self._conclude(error, exits=self._exit is not None)
 
-    async def _result(
-        self, run: Run, error: BaseException | None, progress: Progress, seconds: float, exits: bool
-    ) -> Result | None:
-        """Decide what the attempt counts as, or return None if the run was lost."""
-        runtime = self._runtime
-        if run._loss is not None and not run._is_overdue:
-            runtime.log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
-            return None
-        if run._is_preparing and (run._is_overdue or error is not None) and not gives_up(error):
-            reason = "its database does not respond" if run._is_overdue else describe_error(error)
-            self.stalls.block(run, str(reason))
-            return Result(seconds, None, retry_in=_ms(FIRST_PAUSE_SECONDS), is_blocked=True)
-        self.stalls.unblock()
-        if run._is_overdue and run._is_committing:
-            error = RolledBack(FIRST_PAUSE_SECONDS)
-            error.__cause__ = TimeoutError("the commit has exceeded the time limit")
-        if run._is_overdue and not run._is_committing:
-            runtime.log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
-            failure = Result(seconds, f"{TIMED_OUT} of {self.options.time_limit:g} s", exits)
+    def _on_stuck(self) -> None:
+        """The job ignores its cancellation.  It keeps counting as running until it returns."""
+        job = self._job
+        self._is_stuck = True
+        job.stuck += 1
+        job.isolation.keep(self)
+        self._end()
+        if job.options.kills:
+            text = f"{RUN} is stuck, so this process is killed"
+            self._runtime.log.error(text, **self.run._log_fields)
+            if not self._is_overdue:
+                kill_process()
+                return
+            self._set_timer(self._runtime.seconds() + RECORD_SECONDS, kill_process)
+        self._conclude(None, exits=job.options.kills)
+
+    def _end(self) -> None:
+        self.has_ended = True
+        if self._timer is not None:
+            self._set_timer(math.inf, self._end)
+        if self._kill_at is not None:
+            self._set_kill_time(None)
+        self.run._changed.notify()
+
+    # -- 4. what the attempt counts as -----------------------------------------------------------
+
+    def _conclude(self, error: BaseException | None, exits: bool) -> None:
+        run = self.run
+        log = self._runtime.log
+        seconds = self._runtime.seconds() - self.began
+        if run._loss is not None and not self._is_overdue:
+            log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
+            self._on_result(LOST)
+            return
+        if self.phase == "preparing" and (self._is_overdue or error) and not gives_up(error):
+            reason = "its database does not respond" if self._is_overdue else describe_error(error)
+            self._job.stalls.block(run, str(reason))
+            self._on_result(Result(seconds, None, False, _ms(FIRST_PAUSE_SECONDS), is_blocked=True))
+            return
+        self._job.stalls.unblock()
+        if self._is_overdue and self.phase == "committing":
+            cause = TimeoutError("the commit has exceeded the time limit")
+            self._on_result(self._rolled_back(cause, FIRST_PAUSE_SECONDS, seconds))
+        elif self._is_overdue:
+            log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
+            text = f"{TIMED_OUT} of {self._job.options.time_limit:g} s"
+            self._on_result(self._with_retry(Result(seconds, text, exits), error))
+        elif error is None or (text := describe_error(error)) is None:
+            self._on_result(Result(seconds, None, is_skipped=self.is_skipped))
         elif (request := postponement(error)) is not None:
-            return await self._postpone(run, request, progress, seconds)
-        elif error is not None and (text := describe_error(error)):
-            failure = Result(seconds, text, exits, traceback=describe_traceback(error))
-            if not run._is_failure_logged:
-                runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
+            self._postpone(request, seconds)
         else:
-            return Result(seconds, None, is_skipped=run._is_skipped)
-        if run.is_last_attempt or gives_up(error):
-            return failure
-        return failure._replace(retry_in=self._backoff_ms(run, progress.failures + 1))
+            failure = Result(seconds, text, exits, traceback=describe_traceback(error))
+            if not self._is_failure_logged:
+                self._runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
+            self._on_result(self._with_retry(failure, error))
 
-    async def _postpone(
-        self, run: Run, request: Snooze | RateLimited, progress: Progress, seconds: float
-    ) -> Result:
+    def _with_retry(self, failure: Result, error: BaseException | None) -> Result:
+        if self.run.is_last_attempt or gives_up(error):
+            return failure
+        failures = self._progress.failures + 1
+        try:
+            seconds = check_delay("the result of backoff", self._job.options.backoff(failures))
+        except Exception as problem:
+            text = f"using the default backoff for {RUN}"
+            self._runtime.log_error(text, problem, **self.run._log_fields)
+            seconds = default_backoff(failures)
+        return failure._replace(retry_in=_ms(seconds))
+
+    def _rolled_back(self, cause: BaseException, delay: float, seconds: float) -> Result:
+        run = self.run
+        reason = str(describe_error(cause))
+        text = f"{RUN} was rolled back, and will be retried: {{reason}}"
+        self._runtime.log.warn(text, reason=reason, **run._log_fields)
+        self._job.stalls.note_restart(run, run.attempt - self._progress.attempts, delay, reason)
+        return Result(seconds, INTERRUPTION + reason, False, _ms(delay), describe_traceback(cause))
+
+    def _postpone(self, request: Snooze | RateLimited, seconds: float) -> None:
         if isinstance(request, RolledBack):
             cause = request.__cause__ or request
-            reason = str(describe_error(cause))
-            text = f"{RUN} was rolled back, and will be retried: {{reason}}"
-            self._runtime.log.warn(text, reason=reason, **run._log_fields)
-            self.stalls.note_restart(run, run.attempt - progress.attempts, request.seconds, reason)
-            traceback = describe_traceback(cause)
-            return Result(seconds, INTERRUPTION + reason, False, _ms(request.seconds), traceback)
-        self.stalls.note_snooze(run, progress.snoozes + 1)
+            self._on_result(self._rolled_back(cause, request.seconds, seconds))
+            return
+        self._job.stalls.note_snooze(self.run, self._progress.snoozes + 1)
         if isinstance(request, Snooze):
-            return Result(seconds, None, retry_in=_ms(request.seconds))
-        delay = await join_queue(self._context, request)
-        if request.name in run._granted_limits:
+            self._on_result(Result(seconds, None, retry_in=_ms(request.seconds)))
+        else:
+            queued = partial(self._on_queued, request, seconds)
+            self._runtime.drive(join_queue(self.run._context, request), queued)
+
+    def _on_queued(
+        self, refusal: RateLimited, seconds: float, delay: float, error: BaseException | None
+    ) -> None:
+        if error is not None:
+            delay = refusal.retry_after
+        if refusal.name in self._granted_limits:
             reason = (
-                f"it makes several calls under the rate limit {request.name!r}, and starts from "
+                f"it makes several calls under the rate limit {refusal.name!r}, and starts from "
                 "the top when one is refused; acquire them together with cost=, or wait for them"
             )
-            self.stalls.note_restart(run, progress.snoozes + 1, delay, reason)
-        return Result(seconds, None, retry_in=_ms(delay))
+            self._job.stalls.note_restart(self.run, self._progress.snoozes + 1, delay, reason)
+        self._on_result(Result(seconds, None, retry_in=_ms(delay)))
 
-    def _backoff_ms(self, run: Run, failures: int) -> int:
-        try:
-            seconds = check_delay("the result of backoff", self.options.backoff(failures))
-        except Exception as error:
-            self._runtime.log_error(
-                f"using the default backoff for {RUN}", error, **run._log_fields
-            )
-            seconds = default_backoff(failures)
-        return _ms(seconds)
+    # -- 5. after the owner has recorded the result, or has given up on that ---------------------
 
-    async def _outlast(self, run: Run, call: Task[Any]) -> None:
-        await call.wait()
-        self.stuck -= 1
-        self.isolation.leave(run)
-        self._on_free()
+    def finish(self) -> None:
+        job = self._job
+        del job.runs[self.run]
+        if not self._is_stuck:
+            job.isolation.leave(self)
+        self._lease.remove_user()
+        if self._is_stuck and job.options.kills:
+            self._set_timer(math.inf, kill_process)
+            kill_process()
+        elif self._exit is not None:
+            job.on_exit(self._exit)
 
 
 def _ms(seconds: float) -> int:

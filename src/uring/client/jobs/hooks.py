@@ -12,9 +12,8 @@ from typing import Any, TypeAlias
 
 from uring.client.jobs.log_filter import current_job
 from uring.client.jobs.run import RUN, Run
-from uring.client.rate_limits.rate_limit import granted_limits
 
-OnError: TypeAlias = Callable[[Run, BaseException], None]
+OnError: TypeAlias = Callable[[BaseException], None]
 """Gets the job's exception before the hooks do."""
 
 
@@ -23,7 +22,6 @@ def call_blocking(
 ) -> None:
     """Call a blocking job inside the hooks.  ``presented`` is the blocking wrapper for ``run``."""
     token = current_job.set((run.name, run.timer, run.id, run.attempt))
-    grants = granted_limits.set(run._granted_limits)
     try:
         if not run._context.job_hooks:
             _check_result(function, function(presented))
@@ -36,16 +34,14 @@ def call_blocking(
                 _check_result(function, function(presented))
     finally:
         current_job.reset(token)
-        granted_limits.reset(grants)
 
 
 async def call_async(function: Callable[[Run], Any], run: Run, on_error: OnError) -> None:
     """Await a job inside the hooks.
 
-    Run this in its own task, because it sets context variables and never resets them.
+    Run this in its own task, because it sets a context variable and never resets it.
     """
     current_job.set((run.name, run.timer, run.id, run.attempt))
-    granted_limits.set(run._granted_limits)
     if not run._context.job_hooks:
         await _await_job(function, run)
         return
@@ -93,7 +89,7 @@ class _Outcome:
         except BaseException as error:
             self._error = error
             if not isinstance(error, GeneratorExit):
-                self._on_error(self._run, error)
+                self._on_error(error)
             raise
 
     @contextmanager

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from uring.client.jobs import time_travel
 from uring.client.jobs.error_text import describe_error
-from uring.client.jobs.execution import STUCK_MAX, Job
+from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.key_calls import KeyCalls
@@ -201,7 +201,7 @@ class Waiter:
         for job in jobs:
             job.interrupt()
         for run in [run for job in jobs for run in job.runs]:
-            while not run._has_ended:
+            while run._execution is not None and not run._execution.has_ended:
                 await run._changed.wait()
         deadline = self._runtime.seconds() + HURRY_SECONDS
         for each in services:

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias
 
 from attrs import define, field
 
@@ -15,13 +14,35 @@ from uring.client.key_calls import KeyCalls
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import TxnResult
 from uring.runtime.base import Condition, Runtime
-from uring.runtime.thread_pool import InThread, ReusedThreads
+from uring.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
 RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 """The format string that names a run in log messages.  The run's ``_log_fields`` fill it in."""
+
+
+Phase: TypeAlias = Literal["preparing", "running", "committing"]
+"""An integration prepares before it calls the user's function, and commits afterwards.  A fault in
+these phases, such as a database outage, does not count against the job.
+"""
+
+
+class Executing(Protocol):
+    """What a run needs from the :class:`~uring.client.jobs.execution.Execution` of its job."""
+
+    phase: Phase
+    began: float
+    has_ended: bool
+    is_skipped: bool
+    in_thread: InThread | None
+
+    @property
+    def has_time_left(self) -> bool: ...
+    def restart_clock(self) -> None: ...
+    def check(self) -> None: ...
+    def on_loss(self) -> None: ...
 
 
 @define(eq=False)
@@ -52,22 +73,8 @@ class Run(FencedKey):
     """The ``data`` with which the timer was set, or None for a schedule."""
     is_last_attempt: bool = True
     """Whether this is the last attempt.  If True, the run will not be retried if it fails."""
-    _threads: InThread | None = None
-    _deadline: float = field(default=math.inf, init=False)
-    _time_limit: float = field(default=math.inf, init=False)
-    _is_overdue: bool = field(default=False, init=False)
-    """Whether the run was lost by its time limit."""
-    _has_ended: bool = field(default=False, init=False)
-    _is_preparing: bool = field(default=False, init=False)
-    """Whether an integration has yet to call the user's function.  A fault in that time, such as a
-    database outage, does not count against the job."""
-    _is_committing: bool = field(default=False, init=False)
-    """Whether the user's function has returned, and an integration is committing its work."""
-    _is_skipped: bool = field(default=False, init=False)
-    """Whether an integration has found that the run is a duplicate, or was cancelled."""
-    _is_failure_logged: bool = field(default=False, init=False)
-    _granted_limits: set[str] = field(factory=set, init=False)
-    """The names of the rate limits that have granted a call to this attempt."""
+    _execution: Executing | None = field(default=None, init=False)
+    """None in a local run."""
 
     def __attrs_post_init__(self) -> None:
         self._runtime: Runtime = self._context.runtime
@@ -96,7 +103,10 @@ class Run(FencedKey):
 
         The value becomes False before another attempt can start.  You can read it from any thread.
         """
-        if self._has_ended or self._loss is not None or self._runtime.seconds() >= self._deadline:
+        execution = self._execution
+        if execution is not None and (execution.has_ended or not execution.has_time_left):
+            return False
+        if self._loss is not None:
             return False
         return self._lease is None or self._lease.seconds_left > 0
 
@@ -113,37 +123,20 @@ class Run(FencedKey):
         """
         if self._lease is None:
             return await self._context.calls.txn(compare, then)
-        if self._runtime.seconds() >= self._deadline:  # its key may still exist for a moment
-            self._raise_loss()
+        if self._execution is not None and not self._execution.has_time_left:
+            self._raise_loss()  # its key may still exist for a moment
         return await super().txn(compare, then)
 
-    def _prepare_thread(self, seconds: float) -> None:
-        """Starting a thread waits until it runs, which adds up if many jobs are due together."""
-        if self._runtime.has_blocking_work:
-            threads = ReusedThreads(self._runtime._run_in_thread)
-            threads.prepare(seconds)
-            self._threads = threads.run
-
     def _start_thread(self, work: Callable[[], None]) -> None:
-        (self._threads or super()._start_thread)(work)
-
-    def _start_clock(self) -> None:
-        """Give the job its whole time limit from now on."""
-        self._deadline = self._runtime.seconds() + self._time_limit
+        in_thread = self._execution and self._execution.in_thread
+        (in_thread or super()._start_thread)(work)
 
     def _check(self) -> None:
-        if self._loss is None and self._runtime.seconds() >= self._deadline:
-            self._is_overdue = True
-            self._lose("it exceeded its time limit")
-        if self._lease is not None:
-            self._lease.check()
+        if self._execution is not None:
+            self._execution.check()
 
-    def _returned(self) -> None:
-        """Note that the job has ended: the time limit does not apply to recording that."""
-        self._check()
-        self._deadline = math.inf
-        self._changed.notify()
-
-    def _end(self) -> None:
-        self._has_ended = True
-        self._changed.notify()
+    def _lose(self, reason: str) -> None:
+        if self._loss is None:
+            super()._lose(reason)
+            if self._execution is not None:
+                self._execution.on_loss()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
 from uring.client.jobs.run import RUN, Run
@@ -25,7 +25,9 @@ LOGGED_SNOOZES = (100, 1000, 10_000, 100_000)
 class Stalls:
     """``on_resume`` is called when the worker may start attempts again after a pause."""
 
-    def __init__(self, context: Context, title: str, on_resume: Callable[[], None]) -> None:
+    def __init__(
+        self, context: Context, title: str, runs: Collection[Run], on_resume: Callable[[], None]
+    ) -> None:
         self._runtime = context.runtime
         self._on_resume = on_resume
         subject = f"the job of {title}"
@@ -34,7 +36,7 @@ class Stalls:
         self._looping = LapsingProblem(context, subject)
         self._pause: Cancellable | None = None
         self._pause_seconds = 0.0
-        self._began: dict[Run, float] = {}
+        self._runs = runs
         self._watchdog: Cancellable | None = None
 
     @property
@@ -44,6 +46,9 @@ class Stalls:
     def close(self) -> None:
         self._blocked.resolve()
         self._looping.resolve()
+        if self._watchdog is not None:
+            self._watchdog.cancel()
+            self._watchdog = None
         if self._pause is not None:
             self._pause.cancel()
             self._pause = None
@@ -70,25 +75,23 @@ class Stalls:
         self._pause = None
         self._on_resume()
 
-    def watch(self, run: Run) -> None:
-        """Report ``run`` if its preparation hangs, as on a connection that has gone silent."""
-        self._began[run] = self._runtime.seconds()
+    def watch(self) -> None:
+        """Report runs whose preparation hangs, as on a connection that has gone silent."""
         if self._watchdog is None:
             self._watchdog = self._runtime.call_later(SLOW_SECONDS, self._check)
 
-    def unwatch(self, run: Run) -> None:
-        self._began.pop(run, None)
-        if self._watchdog is not None and not self._began:
-            self._watchdog.cancel()
-            self._watchdog = None
-
     def _check(self) -> None:
+        self._watchdog = None
         now = self._runtime.seconds()
-        waits = [now - began for run, began in self._began.items() if run._is_preparing]
+        executions = filter(None, (run._execution for run in self._runs))
+        waits = [
+            now - it.began for it in executions if it.phase == "preparing" and not it.has_ended
+        ]
         if (longest := max(waits, default=0.0)) > SLOW_SECONDS / 2:
             text = f"cannot be called: it has been waiting for its database for {longest:.0f} s"
             self._blocked.report(text, SLOW_SECONDS, is_certain=True)
-        self._watchdog = self._runtime.call_later(SLOW_SECONDS, self._check)
+        if self._runs:
+            self.watch()
 
     # -- jobs that keep starting again -----------------------------------------------------------
 

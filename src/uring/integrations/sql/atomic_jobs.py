@@ -16,12 +16,12 @@ from attrs import frozen
 
 from uring.client.jobs.results import RolledBack
 from uring.client.jobs.retry_options import GiveUp, Snooze
-from uring.integrations.sql.backend import Backend, Connection, core_of
+from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.database_errors import is_conflict, is_outage
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, confirm, require_held
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import timer_digest
-from uring.integrations.sql.preparation import begin_commit, mark_skipped
+from uring.integrations.sql.preparation import begin_commit, mark_skipped, phase_of
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
@@ -66,7 +66,7 @@ class AtomicJob:
             skip_superseded(self.backend, self.run)
             return None
         except Exception as error:
-            if self.is_local or core_of(self.run)._is_preparing or not self._is_innocent(error):
+            if self.is_local or phase_of(self.run) == "preparing" or not self._is_innocent(error):
                 raise
             longest = min(RETRY_SECONDS * 2 ** min(self.run.attempt, 16), RETRY_SECONDS_MAX)
             raise RolledBack(self.backend.context.runtime.uniform(longest / 2, longest)) from error
@@ -75,7 +75,7 @@ class AtomicJob:
         """Return whether the job was called, but is not to blame for ``error``."""
         if isinstance(error, GiveUp | Snooze):
             return False
-        return is_conflict(error) or (core_of(self.run)._is_committing and is_outage(error))
+        return is_conflict(error) or (phase_of(self.run) == "committing" and is_outage(error))
 
     def _call_once(self, job: Callable[[], object]) -> Any:
         backend, connection, run = self.backend, self.connection, self.run

@@ -57,6 +57,8 @@ class Attempts:
         self.all = []
         self.retried_runs = 0
         """How often somebody has asked for failed runs to be retried."""
+        self.has_changed_missed = False
+        """If so, a crashed run may be counted for an earlier due time than it had."""
         self._workload = workload
         self._world = workload.world
         self._name = name
@@ -106,6 +108,7 @@ class Attempts:
                 not is_repeated, f"{run.id} runs again after the outcome {before.outcome}"
             )
             is_counted = run.attempt > before.run.attempt or before.outcome == "snooze"
+            is_counted |= self.has_changed_missed
             self._require(is_counted, f"attempt {run.attempt} follows {before.run.attempt}")
 
     def was_recorded(self, attempt):

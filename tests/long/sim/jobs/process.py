@@ -10,7 +10,7 @@ from twisted.logger import Logger, formatEvent
 from tests.long.sim.actors import spawn, violated
 from tests.long.sim.remote import DELAY
 from tests.long.sim.sockets import Program, Socket
-from uring.client.jobs.claim import JobSession
+from uring.client.jobs.session import JobSession
 
 EXPECTED_FAILURES = ("has failed", "failed after")
 """Parts of the messages with which the client logs the exceptions of jobs."""

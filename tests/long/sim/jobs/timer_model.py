@@ -192,6 +192,9 @@ class TimerModel:
                 each.is_open = False
             is_kept = old.record and old.record["id"] == new.record["id"]
             self._require(not (is_reset and is_kept), name, "cancel and set have not reset it")
+        if old.record and old.record["id"] == new.record["id"]:
+            is_changed = new.record.get("missed") != old.record.get("missed")
+            self.attempts[name].has_changed_missed |= is_changed
         if old.record is None or is_forced:
             return
         may_replace = call.replace is True or (call.replace and not old.is_waiting)

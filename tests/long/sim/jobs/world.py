@@ -22,7 +22,7 @@ from tests.long.sim.jobs.workload import Machine
 from tests.long.sim.properties import Violation
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.jobs.timers import changes, due_queue, history
+from uring.client.jobs.timers import changes, due_queue, history_cleanup
 from uring.client.partitions import worker_options
 from uring.integrations.sql import outbox_table
 from uring.keyspace.commands import Revoke
@@ -40,11 +40,13 @@ NOT_FOR_JOBS = frozenset({*OF_MEMBERS, "broken disk", "full disk"})
 CALM_SECONDS = 400.0
 """The backoff after crashes alone can take 300 s."""
 PROCESS = {"host": "machine", "pid": 1, "started_at": 0, "command": "sim"}
-SMALL_LIMITS = ((due_queue, "PAGE", 2), (changes, "BULK_BATCH", 2), (history, "BATCH", 2))
+SMALL_LIMITS = ((due_queue, "PAGE", 2), (changes, "BULK_BATCH", 2), (history_cleanup, "BATCH", 2))
 
 
 class JobWorld(World):
     spares = 0
+    journal_sizes = (1 << 20,)
+    """The smaller ones cannot hold the records of jobs that one turn may write."""
     has_key_users = False
 
     def __init__(self, seed, options):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from attrs import define, field
 
-from uring.client.jobs.claim import Claim, JobSession, Operations, Records
+from uring.client.jobs.claim import BatchingSession, Claim, Operations, Records
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
@@ -32,7 +32,7 @@ def put_history(name: str, state: State, attempt: Attempt) -> Operations:
 class ScheduleClaim:
     """This process's claim on the attempt in ``state.current``."""
 
-    session: JobSession
+    session: BatchingSession
     name: str
     state: State
     lease: HeldLease

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,9 @@ from msgspec.structs import replace
 from uring.client.context import process_name
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.jobs.claim import Operations
-from uring.client.jobs.execution import STUCK_MAX, Job, Progress
+from uring.client.jobs.crash_isolation import Mark
+from uring.client.jobs.execution import Execution, Progress
+from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.results import Result
 from uring.client.jobs.run import Run
@@ -36,6 +39,7 @@ from uring.recipes.schedules.state import (
     run_id,
 )
 from uring.runtime.base import Condition
+from uring.runtime.thread_pool import ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -64,6 +68,7 @@ class Runner:
         self._offer = Offer(digest(repr(timetable)), now_ms(self._context))
         self._order: Order | None = None
         self._is_awake = False
+        self._result: Result | None = None
         self._changed = Condition(self._runtime)
         self._worker = ScheduleWorker.shared(context, ttl, job.options.silent_for)
         self._worker.add(self)
@@ -218,18 +223,17 @@ class Runner:
         run = Run(
             self._context, lease, RUN + name, name, identity, due, attempt.attempt, claim.token
         )
+        progress = Progress(state.counted_attempts, state.failures, crashes.crashes, state.snoozes)
+        execution = Execution(self._job, run, lease, progress, self._on_result)
         try:
-            if state.is_early and not await self._until_due(run, attempt.due):
+            if state.is_early and not await self._until_due(execution, attempt.due):
                 # If this is lost, the next process takes the claim back.
                 await claim.release(State.take_back, lambda _: (), needs_lease=True)
                 return
             self._check(run)
             attempt = evolve(attempt, started=worker.clock.now_ms())
             record = partial(self._record, claim, attempt, crashes)
-            progress = Progress(
-                state.counted_attempts, state.failures, crashes.crashes, state.snoozes
-            )
-            await self._job.attempt(run, progress, mark, record)
+            await self._execute(execution, mark, record)
         except GeneratorExit:  # in a forked child, for example, which must leave the lease alone
             raise
         except BaseException:
@@ -239,9 +243,39 @@ class Runner:
         if self._job.stuck:
             self._wake()
 
-    async def _until_due(self, run: Run, due: int) -> bool:
+    async def _execute(
+        self, execution: Execution, mark: Mark, record: Callable[[Result], Awaitable[None]]
+    ) -> None:
+        self._result = None
+        execution.start(mark)
+        try:
+            await record(await self._until_result())
+        except GeneratorExit:
+            raise
+        except BaseException:
+            execution.run._lose("its process is stopping")
+            with self._runtime.shielded():
+                await self._until_result()
+            execution.finish()
+            raise
+        execution.finish()
+
+    def _on_result(self, result: Result) -> None:
+        self._result = result
+        self._changed.notify()
+
+    async def _until_result(self) -> Result:
+        while self._result is None:
+            await self._changed.wait()
+        return self._result
+
+    async def _until_due(self, execution: Execution, due: int) -> bool:
         """Wait after an early claim; return whether the job should start."""
-        run._prepare_thread(EARLY_MS / 1000)
+        run = execution.run
+        if self._runtime.has_blocking_work:  # starting threads adds up if many jobs are due
+            threads = ReusedThreads(self._runtime._run_in_thread)
+            threads.prepare(EARLY_MS / 1000)
+            execution.in_thread = threads.run
         while (left := due - self._worker.clock.now_ms()) > 0:
             if self._job.is_stopping or left > EARLY_MS:  # the clock was set back
                 return False
@@ -264,11 +298,10 @@ class Runner:
             run._lose("its key was removed")
 
     async def _record(
-        self, claim: ScheduleClaim, attempt: Attempt, crashes: Crashes, result: Result | None
+        self, claim: ScheduleClaim, attempt: Attempt, crashes: Crashes, result: Result
     ) -> None:
         """Store the outcome.  That needs no lease, as long as no other attempt has started."""
         state, rules = claim.state, self._job.options.rules
-        result = result or Result(0, INTERRUPTED)
         ended = attempt.started + round(result.seconds * 1000)
         retry_at = None if result.retry_in is None else ended + result.retry_in
         no_crash = replace(crashes, not_before=retry_at or 0, is_over=True)

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING, Protocol
 
 from uring.client.context import process_name
-from uring.client.jobs.claim import JobSession
+from uring.client.jobs.claim import BatchingSession
 from uring.client.jobs.schedules.claim_order import Order, Ranking
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.recipes.schedules.keys import LIVE, RUN, WORKER
@@ -32,7 +32,7 @@ class Participant(Protocol):
         """Notice whether the current run is lost."""
 
 
-class ScheduleSession(JobSession):
+class ScheduleSession(BatchingSession):
     """Publishes which schedules this process offers to run, and watches other processes' offers."""
 
     def __init__(self, context: Context, ttl: float, silent_for: float | None) -> None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
-from heapq import heapify, heappop, heappush
+from bisect import bisect, insort
+from collections.abc import Callable, Sequence
+from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
+
+from attrs import define, field
 
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.results import Page
@@ -23,17 +25,16 @@ if TYPE_CHECKING:
 
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""
-STAND_IN_MS, STAND_IN_SPREAD_MS = 100, 300
-"""How long a worker waits before claiming a timer that belongs to another worker's share.  Each
-worker adds a delay of up to ``STAND_IN_SPREAD_MS``, so that they do not all try at once.
-"""
+STAND_IN_MS = 100
+"""How long a stand-in waits for a worker that has a free slot to claim its own timer."""
+STALLED_MS = 1000
+"""A share in which nobody has claimed a due timer for this long is open to all workers."""
 STEP_BACK_MS_MAX = 2000
 
 
 class Due(NamedTuple):
-    """An entry in the index of due times.  ``turn`` is when this worker may try to claim it."""
+    """An entry in the index of due times."""
 
-    turn: int
     key: str
     revision: int
     time: int
@@ -41,81 +42,136 @@ class Due(NamedTuple):
     entry: Entry
 
 
+@define(eq=False)
+class _Share:
+    """The timers that one worker prefers, by the hash of their names."""
+
+    keys: list[str] = field(factory=list)
+    """The sorted keys of the entries that this worker has not taken."""
+    is_full: bool = False
+    """Whether its worker has no free slot."""
+    moved_at: int | None = None
+    """When another process last removed an entry; None if that has just happened."""
+
+
 class DueQueue:
     """A cache of the earliest entries in the index of due times.
 
-    ``on_news`` is called whenever the next timer to run may have changed.
+    Any worker can claim any timer, but each conflict makes a whole transaction fail.  So each
+    worker prefers its own share of the timers.  ``on_news`` is called when timers are added.
     """
 
     def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
-        self._context, self._runtime = context, context.runtime
-        self._keys, self._on_news = keys, on_news
+        self.next_turn: int | None = None
+        """If :meth:`take` has returned None, the time at which it may return a timer."""
+        self._context = context
+        self._runtime = context.runtime
+        self._keys = keys
+        self._on_news = on_news
         self._known: dict[str, Due] = {}
         self._crashed: set[str] = set()
         """The known keys of timers that keep crashing.  These start one at a time, so they must
         not count towards the window, or they would hide the timers behind them."""
         self._unknown_zones: set[str] = set()
-        self._queue: list[Due] = []
-        """A heap of the keys that were not taken.  Some may no longer be known."""
         self._last: str | None = ""
         """All keys up to this one are known; None if all keys are."""
         self._cursor: str | None = None
         self._during_read: list[Change] | None = None
-        self._rank, self._workers, self._seed = 0, 1, 0
+        self._shares = [_Share()]
+        self._rank = 0
         self._stepped_back = 0
         self._changed = Condition(self._runtime)
 
-    # -- taking ----------------------------------------------------------------------------------
+    # -- choosing the next timer -----------------------------------------------------------------
 
-    def peek(self) -> Due | None:
-        while self._queue and not self._is_known(self._queue[0]):
-            heappop(self._queue)
-        return self._queue[0] if self._queue else None
+    def take(self, now: int) -> Due | None:
+        """Return the timer to claim next.  Pass it to :meth:`put_back` or :meth:`forget` later.
 
-    def take(self) -> Due:
-        """Remove and return the entry from :meth:`peek`.
-
-        Pass the entry to :meth:`put_back` or :meth:`forget` afterwards.
+        This is the oldest due timer of the worker's own share and of the stalled ones.  If there is
+        none, the worker stands in for those before it, up to the first that has a free slot.
         """
-        return heappop(self._queue)
+        self.next_turn = None
+        oldest = self._shares[self._rank].keys
+        if not oldest or not self._has_come(self._known[oldest[0]].time, now):
+            oldest = []
+        spare: tuple[list[str], int] | None = None
+        closer = 0  # the workers with a free slot that are between a share's owner and this one
+        for distance in range(1, len(self._shares)):
+            share = self._shares[self._rank - distance]
+            if share.keys:
+                if self._is_stalled(share, closer, now):
+                    oldest = min(oldest or share.keys, share.keys, key=itemgetter(0))
+                elif not (closer or oldest or spare):
+                    spare = self._spare_entry(share, now)
+            closer += not share.is_full
+        keys, place = (oldest, 0) if oldest or spare is None else spare
+        return self._known[keys.pop(place)] if keys else None
+
+    def _is_stalled(self, share: _Share, closer: int, now: int) -> bool:
+        if share.moved_at is None:
+            share.moved_at = now
+        since = max(self._known[share.keys[0]].time, min(share.moved_at, now))
+        return self._has_come(
+            max(since + STALLED_MS + closer * STAND_IN_MS, self._stepped_back), now
+        )
+
+    def _spare_entry(self, share: _Share, now: int) -> tuple[list[str], int] | None:
+        """Choose a timer that the share's worker is not about to claim."""
+        delay = 0 if share.is_full else STAND_IN_MS
+        first = self._known[share.keys[0]].time
+        if not self._has_come(max(first + delay, self._stepped_back), now):
+            return None
+        if now - (share.moved_at or now) >= STALLED_MS:
+            return share.keys, 0
+        # Its worker is busy with the oldest ones.
+        return share.keys, bisect(share.keys, self._keys.due_before(now - delay + 1)) - 1
+
+    def _has_come(self, time: int, now: int) -> bool:
+        if time > now and (self.next_turn is None or time < self.next_turn):
+            self.next_turn = time
+        return time <= now
 
     def put_back(self, due: Due) -> None:
-        heappush(self._queue, due)
+        if self._is_known(due):
+            keys = self._share_of(due.name).keys
+            if (place := bisect(keys, due.key)) == 0 or keys[place - 1] != due.key:
+                keys.insert(place, due.key)
 
     def forget(self, due: Due) -> None:
         if self._is_known(due):
             self._remove(due.key)
 
-    def share(self, rank: int, workers: int, seed: int) -> None:
-        """Split the timers into ``workers`` shares, and make this worker prefer share ``rank``.
+    def lose(self, due: Due, asked: int, now: int) -> None:
+        """Forget a timer whose claim, sent at the time ``asked``, has met a conflict.
 
-        The shares only make conflicts between workers less likely.  Any worker can still claim any
-        timer.
+        If it belongs to another worker's share, that worker is probably just running late, so this
+        one leaves other shares alone for a few round trips.
         """
-        self._rank, self._workers, self._seed = rank, workers, seed
-        self._reorder()
-
-    def step_back(self, taken: Due, asked: int, now: int) -> None:
-        """Back off after losing the race for a timer whose claim was sent at the time ``asked``.
-
-        If the timer belongs to another worker's share, that worker is probably just running late.
-        Each conflict makes both workers retry a whole transaction, so this worker leaves other
-        shares alone for a few round trips.
-        """
-        if taken.turn > taken.time and now > self._stepped_back:
+        self.forget(due)
+        if self._share_of(due.name) is not self._shares[self._rank] and now > self._stepped_back:
             self._stepped_back = now + min(4 * (now - asked), STEP_BACK_MS_MAX)
-            self._reorder()
 
-    def _reorder(self) -> None:
-        self._queue = [it._replace(turn=self._turn(it.name, it.time)) for it in self._queue]
-        heapify(self._queue)
+    def restore(self, due: Due) -> None:
+        """Undo :meth:`lose` for an entry that still exists."""
+        if due.key not in self._known and (self._last is None or due.key <= self._last):
+            self._insert(due)
 
-    def _turn(self, name: str, time: int) -> int:
-        encoded = name.encode(errors="replace")
-        if crc32(encoded) % self._workers == self._rank:
-            return time
-        wait = STAND_IN_MS + crc32(encoded, self._seed) % STAND_IN_SPREAD_MS
-        return max(time, self._stepped_back) + wait
+    def share(self, rank: int, are_full: Sequence[bool]) -> None:
+        """Say which worker this is, and for each worker whether it has no free slot."""
+        self._rank = rank
+        if len(are_full) != len(self._shares):
+            waiting = sorted(key for share in self._shares for key in share.keys)
+            self._shares = [_Share() for _ in are_full]
+            for key in waiting:
+                self._share_of(self._known[key].name).keys.append(key)
+        for share, is_full in zip(self._shares, are_full, strict=True):
+            share.is_full = is_full
+
+    def _share_of(self, name: str) -> _Share:
+        """Workers of all releases divide the timers by this rule."""
+        if len(self._shares) == 1:
+            return self._shares[0]
+        return self._shares[crc32(name.encode(errors="replace")) % len(self._shares)]
 
     def _is_known(self, due: Due) -> bool:
         known = self._known.get(due.key)
@@ -126,8 +182,7 @@ class DueQueue:
     async def follow(self) -> None:
         """Keep the cache up to date until cancelled, or until a node rejects the watch."""
         while True:
-            self._known, self._queue, self._last, self._cursor = {}, [], "", None
-            self._crashed.clear()
+            self._keep_until("")
             start = await self._read() + 1
             reading = self._runtime.start(self._read_when_few())
             try:
@@ -196,17 +251,23 @@ class DueQueue:
 
     def _add(self, key: str, value: Value, revision: int) -> None:
         known, entry = self._known.get(key), Entry.decode(value)
-        if known is not None and known.revision >= revision:
-            return
-        self._remove(key)
+        if known is not None:
+            if known.revision >= revision:
+                return
+            self._remove(key)
         if entry is None or (entry.zone and not self._knows_zone(entry.zone)):
             return
-        with suppress(InvalidValue):  # somebody has stored something else
+        try:
             time, name = self._keys.parse_due(key)
-            due = self._known[key] = Due(self._turn(name, time), key, revision, time, name, entry)
-            heappush(self._queue, due)
-            if entry.crashes >= SUSPECT_CRASHES:
-                self._crashed.add(key)
+        except InvalidValue:  # somebody has stored something else
+            return
+        self._insert(Due(key, revision, time, name, entry))
+
+    def _insert(self, due: Due) -> None:
+        self._known[due.key] = due
+        insort(self._share_of(due.name).keys, due.key)
+        if due.entry.crashes >= SUSPECT_CRASHES:
+            self._crashed.add(due.key)
 
     def _knows_zone(self, zone: str) -> bool:
         if is_known_zone(zone):
@@ -222,17 +283,26 @@ class DueQueue:
         return False
 
     def _remove(self, key: str) -> None:
+        if (due := self._known.pop(key, None)) is None:
+            return
         self._crashed.discard(key)
-        if self._known.pop(key, None) is not None and self._needs_more():
+        share = self._share_of(due.name)
+        place = bisect(share.keys, key)
+        if place and share.keys[place - 1] == key:  # otherwise, this worker has taken it
+            del share.keys[place - 1]
+            share.moved_at = None
+        if self._needs_more():
             self._changed.notify()
 
     def _shrink(self) -> None:
-        has_too_many = self._size > 2 * PAGE and self._during_read is None
-        if has_too_many:
-            last = sorted(self._known.keys() - self._crashed)[PAGE - 1]
-            self._known = {key: due for key, due in self._known.items() if key <= last}
-            self._crashed &= self._known.keys()
-            self._last, self._cursor = last, None  # the next read begins at the first key
-        # A key that stayed in the queue would be there twice when it is read again.
-        if has_too_many or len(self._queue) > 3 * PAGE + len(self._known):
-            self._queue = sorted(filter(self._is_known, self._queue))
+        if self._size > 2 * PAGE and self._during_read is None:
+            self._keep_until(sorted(self._known.keys() - self._crashed)[PAGE - 1])
+
+    def _keep_until(self, last: str) -> None:
+        """Forget the entries after ``last``.  The next read then begins at the first key."""
+        self._known = {key: due for key, due in self._known.items() if key <= last}
+        self._crashed &= self._known.keys()
+        for share in self._shares:
+            del share.keys[bisect(share.keys, last) :]
+        self._last = last
+        self._cursor = None

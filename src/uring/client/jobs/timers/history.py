@@ -1,4 +1,4 @@
-"""Reads the history of timers, stores its retention period, and deletes expired entries."""
+"""Reads the history of timers, and stores its retention period."""
 
 from __future__ import annotations
 
@@ -7,29 +7,16 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from uring.client.errors import InvalidValue
-from uring.client.jobs.claim import JobSession
 from uring.client.jobs.past_run import PastRun
-from uring.client.jobs.time_arguments import now_ms
 from uring.client.key_calls import KeyCalls
-from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
-from uring.client.transport.rest_operations import Operation
-from uring.errors import DiskFull, NotFound
+from uring.errors import DiskFull
 from uring.recipes.due_times import Timetable
-from uring.recipes.timer_history import NAMES_MAX, Event, History, SetOptions, keep_of
+from uring.recipes.timer_history import Event, History, SetOptions, keep_of
 from uring.recipes.timers import Keys
-from uring.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context
-
-BATCH = 60
-"""The number of timers whose history is deleted in one transaction."""
-CLEAN_SECONDS = 1.0
-"""The minimum interval between cleanups, so that expired entries are deleted in batches."""
-COUNT_SECONDS = 30.0
-"""How often the size of a growing history is checked."""
 
 
 async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
@@ -68,100 +55,3 @@ def _as_past_run(event: Event) -> PastRun:
         event.shown_outcome,
         data,
     )
-
-
-async def delete_history(context: Context, keys: Keys) -> None:
-    """Turn the history off, and delete it.  In a full cluster, no worker may be able to start."""
-    await store_keep(context, keys, 0)
-    now = now_ms(context)
-    oldest: int | None = now
-    while oldest is not None and oldest <= now:
-        oldest = await delete_oldest(context.calls, keys, now + 1)
-
-
-class HistoryCleaner:
-    """Deletes the histories that have expired or exceed the set's limit, in the first worker."""
-
-    def __init__(self, context: Context, session: JobSession, name: str) -> None:
-        self.has_grown = False
-        """Whether this worker has added to the history since its size was checked."""
-        self._context = context
-        self._session = session
-        self._name = name
-        self._keys = Keys(name)
-        self._keep = 0
-        self._may_exist = False
-        self._excess = 0
-        self._counted_at = context.runtime.seconds()
-        self._changed = Condition(context.runtime)
-
-    def set_keep(self, keep: int) -> None:
-        self._keep = keep
-        self._may_exist = True
-        self.wake()
-
-    def wake(self) -> None:
-        self._changed.notify()
-
-    async def run(self) -> None:
-        session = self._session
-        while True:
-            await self._changed.until(
-                lambda: self._may_exist and session.key == min(session.keys, default=None)
-            )
-            await session.tried(self._clean(self._keep))
-
-    async def _clean(self, keep: int) -> None:
-        session = self._session
-        now = session.clock.now_ms()
-        oldest = await delete_oldest(session.calls, self._keys, now - keep, self._excess)
-        self._excess = max(0, self._excess - BATCH)
-        self._may_exist = bool(self._keep or oldest is not None)
-        left = ((now if oldest is None else oldest) + keep - now) / 1000
-        if left < 0:
-            return
-        deadline = session.runtime.seconds() + max(left, CLEAN_SECONDS)
-        while self._keep == keep and not self._excess:
-            await self._check_size()
-            if self._excess or (left := deadline - session.runtime.seconds()) <= 0:
-                return
-            await self._changed.until(lambda: self._keep != keep, min(left, COUNT_SECONDS))
-
-    async def _check_size(self) -> None:
-        now = self._context.runtime.seconds()
-        if self.has_grown and now >= self._counted_at + COUNT_SECONDS:
-            self.has_grown = False
-            self._counted_at = now
-            self._excess = max(0, await count_histories(self._context, self._name) - NAMES_MAX)
-
-
-async def count_histories(context: Context, name: str) -> int:
-    """Return 0 if the nodes are too old to count them."""
-    with suppress(NotFound):
-        answer = await context.transport.ask(Operation("GetTimers", {"name": name}))
-        return int(answer.expect(200).data.get("histories", 0))
-    return 0
-
-
-async def delete_oldest(calls: KeyCalls, keys: Keys, before: int, at_least: int = 0) -> int | None:
-    """Delete one batch of histories: those that end before ``before``, or the ``at_least`` oldest.
-
-    Returns the oldest time found in the expiry index, or None if the index is empty.
-    """
-    page = await calls.page(keys.expiry, None, BATCH)
-    index = {item.key: _parse(keys, item) for item in page.items}
-    chosen = [key for place, key in enumerate(index) if place < at_least or index[key][0] < before]
-    if chosen:
-        newest = max(index[key][0] for key in chosen)
-        reads = [get_op(keys.history + name) for name in {index[key][1]: None for key in chosen}]
-        found = (await calls.txn(then=reads, repeatable=True)).results
-        old = [it for it in found if it and (History.of(it) or History()).time <= newest]
-        is_same = [compare(each.key, "revision", each.revision) for each in old]
-        await calls.txn(is_same, [delete_op(key) for key in (*chosen, *(it.key for it in old))])
-    return min((time for time, _ in index.values()), default=None)
-
-
-def _parse(keys: Keys, item: Item) -> tuple[int, str]:
-    with suppress(InvalidValue):
-        return keys.parse_due(item.key, keys.expiry)
-    return 0, ""

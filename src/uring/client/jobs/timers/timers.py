@@ -18,7 +18,7 @@ from uring.client.argument_checks import (
 )
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.backoff import Backoff, check_delay
-from uring.client.jobs.execution import Job
+from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options

@@ -1,0 +1,58 @@
+"""The user's job function, with what all of its attempts in one worker share."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from uring.client.jobs.crash_isolation import CrashIsolation
+from uring.client.jobs.retry_options import Options
+from uring.client.jobs.run import Run
+from uring.client.jobs.stalls import Stalls
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+STUCK_MAX = 8
+"""How many stuck calls of a job may be left running before they hold up new runs."""
+
+
+class Job:
+    """If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
+    exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns,
+    and when a pause ends.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        title: str,
+        function: Callable[[Run], Any],
+        options: Options,
+        on_exit: Callable[[BaseException], None],
+        on_free: Callable[[], None],
+    ) -> None:
+        context.runtime.check_work(function)
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{function!r} cannot be a job, because it contains `yield`")
+        self.function = function
+        self.options = options
+        self.on_exit = on_exit
+        self.on_free = on_free
+        self.isolation = CrashIsolation.of(context)
+        self.runs: dict[Run, None] = {}
+        """The runs that have started, and whose result is not recorded yet."""
+        self.stalls = Stalls(context, title, self.runs, on_free)
+        self.stuck = 0
+        self.is_stopping = False
+        self.is_interrupted = False
+
+    def interrupt(self) -> None:
+        """Tell all running attempts to stop, including those claimed but not yet started."""
+        self.is_interrupted = True
+        self.lose_runs("its process is stopping")
+
+    def lose_runs(self, reason: str) -> None:
+        for run in list(self.runs):
+            run._lose(reason)

@@ -1,0 +1,172 @@
+"""Sends a timer worker's steps to the cluster, many in one transaction.
+
+A step is a claim, a release, or another small change.  Any request can be lost or delivered twice,
+so each step has conditions that no longer hold once it is applied.  It stays pending until it has
+succeeded, or one of its own conditions has failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, TypeAlias
+
+from uring.client.errors import RETRY_SECONDS, is_transient, parsing
+from uring.client.jobs.batching import CHARACTERS_MAX, OPERATIONS_MAX, RepeatableCalls
+from uring.client.jobs.session import JobSession
+from uring.client.results import Item
+from uring.client.transactions import get_op, holds
+from uring.client.transport.json_text import encode_trusted
+from uring.client.values import key_from_json
+from uring.errors import DiskFull, UringError
+
+Operations: TypeAlias = Sequence[dict[str, Any]]
+Found: TypeAlias = dict[str, Item]
+
+
+class Step:
+    name: str
+    """The timer that it changes.  A transaction has one step for each."""
+    conditions: Operations = ()
+    operations: Operations = ()
+    characters = 0
+    """The length of the values that it stores."""
+    reads: Sequence[str] = ()
+    """The keys that :meth:`on_conflict` needs, besides those of the conditions."""
+    can_wait = False
+    """Whether no job is waiting for it, so that it may wait a moment to share a transaction."""
+
+    def plan(self) -> bool:
+        """Set the conditions and operations, or return False if there is nothing left to do."""
+        raise NotImplementedError
+
+    def on_success(self, revision: int, results: Sequence[Any]) -> None:
+        """``results`` has the JSON of each operation's key, as it was before the operation."""
+
+    def on_conflict(self, found: Found) -> bool:
+        """Handle the failure of a condition, and return whether to try again."""
+        return False
+
+    def on_full_cluster(self) -> None:
+        """Store as little as possible from now on."""
+
+    def on_end(self) -> None:
+        """Called once, whether the step has succeeded or not."""
+
+
+def all_hold(conditions: Operations, found: Found) -> bool:
+    return all(holds(each, found.get(key_from_json(each["key"]))) for each in conditions)
+
+
+class Exchange:
+    """``on_news`` is called when a step is added, and when one ends."""
+
+    def __init__(self, session: JobSession, on_news: Callable[[], None]) -> None:
+        self.pending: dict[Step, None] = {}
+        self.failing_since: float | None = None
+        self._session = session
+        self._runtime = session.runtime
+        self._calls = RepeatableCalls(session.calls._transport, session.calls._limits)
+        self._on_news = on_news
+
+    def add(self, step: Step) -> None:
+        self.pending[step] = None
+        if self._session.error is not None:
+            self._end(step)
+        self._on_news()
+
+    def abandon(self) -> None:
+        while self.pending:
+            self._end(next(iter(self.pending)))
+
+    def _end(self, step: Step) -> None:
+        if step in self.pending:  # unless the session was closed meanwhile
+            del self.pending[step]
+            step.on_end()
+
+    async def send(self) -> None:
+        """Send the oldest steps in one transaction.  After a transient error, pause briefly."""
+        try:
+            await self._send_or_free_space()
+        except UringError as error:
+            if not is_transient(error):
+                raise
+            self._runtime.log.info("the timers wait: {error}", error=error)
+            if self.failing_since is None:
+                self.failing_since = self._runtime.seconds()
+            await self._runtime.sleep(RETRY_SECONDS)
+        else:
+            self.failing_since = None
+        self._on_news()
+
+    async def _send_or_free_space(self) -> None:
+        try:
+            await self._send(self._next_batch(may_store=True))
+        except DiskFull as error:
+            self._session.no_space.report(f"cannot start or record runs: {error}")
+            for step in self.pending:
+                step.on_full_cluster()
+            await self._send(self._next_batch(may_store=False))  # deletes still work
+            raise
+
+    def _next_batch(self, may_store: bool) -> list[Step]:
+        batch: dict[str, Step] = {}
+        reads = 0
+        operations = 0
+        characters = 0
+        for step in list(self.pending):
+            if step.name in batch:
+                continue
+            if not step.plan():
+                self._end(step)
+                continue
+            if step.characters and not may_store:
+                continue
+            reads += len(step.conditions) + len(step.reads)
+            operations += len(step.operations)
+            characters += step.characters
+            if batch and (max(reads, operations) > OPERATIONS_MAX or characters > CHARACTERS_MAX):
+                break
+            batch[step.name] = step
+        return list(batch.values())
+
+    async def _send(self, batch: Sequence[Step]) -> None:
+        if not batch:
+            return
+        # Claims share the object that compares the worker's lease.
+        conditions = list({id(it): it for step in batch for it in step.conditions}.values())
+        operations = [each for step in batch for each in step.operations]
+        try:
+            done = await self._calls._txn(conditions, operations, (), True, encode_trusted)
+        except UringError as error:
+            if is_transient(error) or len(batch) == 1:
+                raise
+            for step in batch:  # the refusal may be due to their sum
+                await self._send([step])
+            return
+        with parsing(done, "the result of a transaction"):
+            revision = int(done["revision"]) if done["succeeded"] else 0
+            results = done["results"]
+        if revision:
+            self._succeed(batch, revision, results)
+        else:
+            await self._resolve_conflicts(batch, conditions)
+
+    def _succeed(self, batch: Sequence[Step], revision: int, results: Sequence[Any]) -> None:
+        start = 0
+        for step in batch:
+            end = start + len(step.operations)
+            if step.characters:
+                self._session.no_space.resolve()
+            step.on_success(revision, results[start:end])
+            self._end(step)
+            start = end
+
+    async def _resolve_conflicts(self, batch: Sequence[Step], conditions: Operations) -> None:
+        """Conflicts are rare, so these reads are not in a branch, which all nodes would check."""
+        keys = [key_from_json(each["key"]) for each in conditions]
+        keys += [key for step in batch for key in step.reads]
+        read = await self._calls.txn(then=[get_op(key) for key in keys], repeatable=True)
+        found = {item.key: item for item in read.results if item is not None}
+        for step in batch:
+            if not all_hold(step.conditions, found) and not step.on_conflict(found):
+                self._end(step)

@@ -1,0 +1,55 @@
+"""Stores in a timer's claim whether its job runs alone, so that a crash can be blamed on it."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from uring.client.jobs.timers.exchange import Found, Step
+from uring.client.jobs.timers.state import WorkerState
+from uring.client.lease_renewal import HeldLease
+from uring.client.transactions import compare, put_op
+from uring.recipes.timers import ClaimInfo
+from uring.runtime.base import Condition
+
+
+async def mark_claim(
+    state: WorkerState, name: str, info: ClaimInfo, token: int, lease: HeldLease, is_alone: bool
+) -> None:
+    """Return when the mark is stored, or the claim or the lease is gone."""
+    step = _Mark(state, name, replace(info, is_alone=is_alone).encode(), token, lease)
+    state.exchange.add(step)
+    await step.changed.until(lambda: step.has_ended)
+
+
+class _Mark(Step):
+    """Compares the claim's revision, so that a late duplicate cannot undo a later mark."""
+
+    def __init__(
+        self, state: WorkerState, name: str, value: str, token: int, lease: HeldLease
+    ) -> None:
+        self.name = name
+        self.characters = len(value)
+        self.has_ended = False
+        self.changed = Condition(state.context.runtime)
+        self._session = state.session
+        self._key = state.keys.run + name
+        self._value = value
+        self._token = token
+        self._revision = token
+        self._lease = lease
+
+    def plan(self) -> bool:
+        self.conditions = [compare(self._key, "revision", self._revision)]
+        self.operations = [put_op(self._key, self._value)]
+        return self._lease is self._session.lease
+
+    def on_conflict(self, found: Found) -> bool:
+        claim = found.get(self._key)
+        if claim is None or claim.created != self._token or claim.value == self._value:
+            return False
+        self._revision = claim.revision
+        return True
+
+    def on_end(self) -> None:
+        self.has_ended = True
+        self.changed.notify()

@@ -1,0 +1,85 @@
+"""Finds the claims of workers that are gone, and releases them as crashes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from uring.client.errors import InvalidValue
+from uring.client.jobs.results import Result
+from uring.client.jobs.timers.release import Release
+from uring.client.jobs.timers.state import WorkerState
+from uring.client.results import Item
+from uring.client.transactions import compare
+from uring.recipes.retry_and_crash_rules import GIVEN_UP
+from uring.recipes.timers import ClaimInfo, Record
+from uring.runtime.base import Condition
+
+
+class OrphanRecovery:
+    def __init__(self, state: WorkerState) -> None:
+        self._state = state
+        self._session = state.session
+        self._is_wanted = True
+        self._changed = Condition(state.context.runtime)
+
+    def request(self) -> None:
+        """Look for orphans, because the workers have changed."""
+        self._is_wanted = True
+        self._changed.notify()
+
+    async def run(self) -> None:
+        while True:
+            await self._changed.until(
+                lambda: self._is_wanted and self._session.revision and self._state.keep is not None
+            )
+            self._is_wanted = False
+            if not await self._session.tried(self._look()):
+                self._is_wanted = True
+
+    async def _look(self) -> None:
+        session = self._session
+        async for item in session.calls.keys(self._state.keys.run):
+            if (info := ClaimInfo.of(item)) is None:
+                continue
+            key = session.key_of(info.lease)
+            since = session.keys[key].created if key in session.keys else 0
+            # In a copy of the cluster, a later worker can have the lease of a claim.
+            if not 0 < since < item.created:
+                self._state.exchange.add(_Crash(self._state, item, info, key, since))
+
+
+class _Crash(Release):
+    """The timer is unknown at first, and is learnt from the first conflict."""
+
+    def __init__(
+        self, state: WorkerState, claim: Item, info: ClaimInfo, worker: str, since: int
+    ) -> None:
+        name = claim.key.removeprefix(state.keys.run)
+        is_orphan = [
+            compare(claim.key, "revision", claim.revision),
+            compare(worker, "created", since),
+        ]
+        super().__init__(state, name, info, is_orphan, None, None, lambda: None)
+        self.transition = self._crash
+        self.reads = [state.keys.history + name]
+
+    def plan(self) -> bool:
+        self.ended = None
+        try:
+            return super().plan()
+        except InvalidValue as error:  # the claim remains for a worker that can use the record
+            self._state.log_error(self.name, f"cannot be retried by this worker: {error}")
+            return False
+
+    def _crash(self, record: Record) -> Record:
+        state = self._state
+        begun = record.begin(self._info.started)
+        now = state.session.clock.now_ms()
+        crashed = begun.crash(now, state.job.options.rules, self._info.is_alone)
+        self.ended = begun, Result(0, crashed.error)
+        return crashed
+
+    def on_success(self, revision: int, results: Sequence[Any]) -> None:
+        if self.ended is not None and self.ended[1].error == GIVEN_UP:
+            self._state.log_error(self.name, f"is {GIVEN_UP}")

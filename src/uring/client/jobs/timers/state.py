@@ -1,0 +1,43 @@
+"""What the parts of one timer worker share."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from attrs import define, field
+
+from uring.client.jobs.job import Job
+from uring.client.jobs.log_filter import log_fields
+from uring.client.jobs.session import JobSession
+from uring.client.jobs.timers.due_queue import DueQueue
+from uring.client.jobs.timers.exchange import Exchange
+from uring.recipes.timers import Keys
+from uring.runtime.thread_pool import ReusedThreads
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+@define(eq=False)
+class WorkerState:
+    context: Context
+    name: str
+    keys: Keys
+    job: Job
+    session: JobSession
+    queue: DueQueue
+    exchange: Exchange
+    threads: ReusedThreads
+    keep: int | None = None
+    """The milliseconds for which the history is kept; None until that is known."""
+    has_added_history: bool = False
+    """Whether the history has grown since its size was last checked."""
+    busy: int = 0
+    """The number of timers that are being claimed, or whose job is running."""
+    is_registered: dict[str, Any] = field(factory=dict)
+    """The condition that the worker's key exists, under its current lease."""
+
+    def log_error(self, timer: str, text: str) -> None:
+        message = "the timer {uring_timer!r} of {uring_job!r} {text}"
+        fields = log_fields(self.name, timer, None, None)
+        self.context.runtime.log.error(message, text=text, **fields)
