@@ -1,7 +1,6 @@
 """The job engine, which runs each due job in exactly one process.
 
-Start with ``claim.py``, in which a process claims a run and records its outcome.  ``execution.py``
-calls the user's function.  The retry rules are in :mod:`uring.recipes.retry_and_crash_rules`,
-because nodes use them too.  The ``schedules`` and ``timers`` packages only decide which jobs are
-due and how they are stored.
+The ``schedules`` and ``timers`` packages decide which jobs are due, claim them and record their
+results.  Both use ``execution.py``, which calls the user's function; start there.  The retry rules
+are in :mod:`uring.recipes.retry_and_crash_rules`, because nodes use them too.
 """

@@ -19,7 +19,9 @@ STUCK_MAX = 8
 
 
 class Job:
-    """If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
+    """The job of one schedule or timer set in this process.
+
+    If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
     exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns,
     and when a pause ends.
     """
