@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Hashable
 from functools import cache
-from typing import Protocol, Self, TypeVar
+from typing import Any, Protocol, Self, TypeVar, cast
 
 import msgspec
 
@@ -18,13 +19,14 @@ class HasValue(Protocol):
 def decode(kind: type[T], value: str | bytes) -> T | None:
     """Ignore unknown fields, and return None for a value that is not of this ``kind``."""
     try:
-        return _decoder(kind).decode(value)
+        found: T = _decoder(cast(Hashable, kind)).decode(value)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
+    return found
 
 
 @cache
-def _decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
+def _decoder(kind: Any) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(kind)
 
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 from tests.client.jobs.test_bad_jobs import SLEEP, FleetTestCase
 from tests.selection import slow
-from uring.client import put_op
+from uring.client import Snooze, put_op
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import PAGE
 from uring.keyspace.commands import Compact
@@ -258,3 +258,48 @@ class SharingTests(TimersTestCase):
         self.clock.run_for(6)
         self.assertEqual((len(self.starts), self.stored()), (800, []))
         self.assertLess(self.cluster.asked.count("Txn"), 1.6 * 800 / 8)
+
+
+class StoppingTests(TimersTestCase):
+    def start(self, seconds):
+        process = self.process()
+        timers = process.client.timers("set", ttl=2)
+        timers.start(self.job(process, seconds))
+        return process, timers
+
+    def test_stop_in_a_full_cluster_lets_the_job_finish(self):
+        _, timers = self.start(seconds=20)
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        self.worker()
+        self.clock.run_for(1)
+        self.cluster.engine.is_full = True
+        timers.stop()
+        self.clock.run_for(25)
+        self.assertEqual((len(self.starts), self.stored()), (1, []))
+
+    def test_worker_that_is_stopped_during_a_job_leaves_no_task(self):
+        _, timers = self.start(seconds=2)
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        timers.stop()
+        self.clock.run_for(5)
+        self.assertEqual([each for each in timers._worker._tasks if not each.is_done], [])
+
+    def test_unusable_exception_fails_only_its_timer(self):
+        class Broken(Snooze):
+            def __init__(self):
+                pass
+
+        self.behaviour["a"] = Broken()
+        self.start(seconds=0)
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        self.flushLoggedErrors(AttributeError)
+        self.assertTrue(self.done(self.timers.get("a")).failed)
+
+    def test_successful_scheduled_run_is_not_lost_afterwards(self):
+        process = self.process()
+        process.client.schedule("job", every=2).start(self.job(process, 0.5))
+        self.clock.run_for(3)
+        self.assertFalse(self.starts[0].run.when_lost().called)

@@ -14,7 +14,7 @@ from uring.client.jobs.crash_isolation import Mark
 from uring.client.jobs.error_text import describe_error, describe_traceback
 from uring.client.jobs.hooks import call_async, call_blocking
 from uring.client.jobs.job import Job
-from uring.client.jobs.results import Result, RolledBack, gives_up, postponement
+from uring.client.jobs.results import Result, RolledBack, gives_up, is_postponement, postponement
 from uring.client.jobs.retry_options import Snooze
 from uring.client.jobs.run import RUN, Phase, Run
 from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS
@@ -50,8 +50,8 @@ class Progress(NamedTuple):
 class Execution:
     """Calls the job, enforces its time limit, and passes its Result to ``on_result``.
 
-    The owner then records the result, and calls :meth:`finish`.  The job's own call is the only
-    task of an ordinary attempt.
+    The owner then records the result, and calls :meth:`finish`; for a timer, that is
+    ``timers/release.py``.  The job's own call is the only task of an ordinary attempt.
     """
 
     def __init__(
@@ -138,7 +138,7 @@ class Execution:
 
     def _log_failure(self, error: BaseException) -> None:
         """Log a failure while the hooks are open, so that it belongs to their trace and scope."""
-        is_failure = not (isinstance(error, self._runtime.Cancelled) or postponement(error))
+        is_failure = not (isinstance(error, self._runtime.Cancelled) or is_postponement(error))
         if is_failure and self.run.is_held and self.phase != "preparing" and describe_error(error):
             self._is_failure_logged = True
             self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
@@ -239,35 +239,44 @@ class Execution:
     # -- 4. what the attempt counts as -----------------------------------------------------------
 
     def _conclude(self, error: BaseException | None, exits: bool) -> None:
+        seconds = self._runtime.seconds() - self.began
+        try:
+            result = self._result(error, exits, seconds)
+        except Exception as problem:  # such as a subclass of Snooze that lacks its delay
+            result = self._failure(problem, exits, seconds)
+        if result is not None:
+            self._on_result(result)
+
+    def _result(self, error: BaseException | None, exits: bool, seconds: float) -> Result | None:
+        """Return None if the result follows once a rate limit has named a time."""
         run = self.run
         log = self._runtime.log
-        seconds = self._runtime.seconds() - self.began
         if run._loss is not None and not self._is_overdue:
             log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
-            self._on_result(LOST)
-            return
+            return LOST
         if self.phase == "preparing" and (self._is_overdue or error) and not gives_up(error):
             reason = "its database does not respond" if self._is_overdue else describe_error(error)
             self._job.stalls.block(run, str(reason))
-            self._on_result(Result(seconds, None, False, _ms(FIRST_PAUSE_SECONDS), is_blocked=True))
-            return
+            return Result(seconds, None, retry_in=_ms(FIRST_PAUSE_SECONDS), is_blocked=True)
         self._job.stalls.unblock()
         if self._is_overdue and self.phase == "committing":
             cause = TimeoutError("the commit has exceeded the time limit")
-            self._on_result(self._rolled_back(cause, FIRST_PAUSE_SECONDS, seconds))
-        elif self._is_overdue:
+            return self._rolled_back(cause, FIRST_PAUSE_SECONDS, seconds)
+        if self._is_overdue:
             log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
             text = f"{TIMED_OUT} of {self._job.options.time_limit:g} s"
-            self._on_result(self._with_retry(Result(seconds, text, exits), error))
-        elif error is None or (text := describe_error(error)) is None:
-            self._on_result(Result(seconds, None, is_skipped=self.is_skipped))
-        elif (request := postponement(error)) is not None:
-            self._postpone(request, seconds)
-        else:
-            failure = Result(seconds, text, exits, traceback=describe_traceback(error))
-            if not self._is_failure_logged:
-                self._runtime.log_error(f"{RUN} has failed", error, **run._log_fields)
-            self._on_result(self._with_retry(failure, error))
+            return self._with_retry(Result(seconds, text, exits), error)
+        if error is None or describe_error(error) is None:
+            return Result(seconds, None, is_skipped=self.is_skipped)
+        if (request := postponement(error)) is not None:
+            return self._postpone(request, seconds)
+        return self._failure(error, exits, seconds)
+
+    def _failure(self, error: BaseException, exits: bool, seconds: float) -> Result:
+        failure = Result(seconds, describe_error(error), exits, traceback=describe_traceback(error))
+        if not self._is_failure_logged:
+            self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
+        return self._with_retry(failure, error)
 
     def _with_retry(self, failure: Result, error: BaseException | None) -> Result:
         if self.run.is_last_attempt or gives_up(error):
@@ -289,17 +298,15 @@ class Execution:
         self._job.stalls.note_restart(run, run.attempt - self._progress.attempts, delay, reason)
         return Result(seconds, INTERRUPTION + reason, False, _ms(delay), describe_traceback(cause))
 
-    def _postpone(self, request: Snooze | RateLimited, seconds: float) -> None:
+    def _postpone(self, request: Snooze | RateLimited, seconds: float) -> Result | None:
         if isinstance(request, RolledBack):
-            cause = request.__cause__ or request
-            self._on_result(self._rolled_back(cause, request.seconds, seconds))
-            return
+            return self._rolled_back(request.__cause__ or request, request.seconds, seconds)
         self._job.stalls.note_snooze(self.run, self._progress.snoozes + 1)
         if isinstance(request, Snooze):
-            self._on_result(Result(seconds, None, retry_in=_ms(request.seconds)))
-        else:
-            queued = partial(self._on_queued, request, seconds)
-            self._runtime.drive(join_queue(self.run._context, request), queued)
+            return Result(seconds, None, retry_in=_ms(request.seconds))
+        queued = partial(self._on_queued, request, seconds)
+        self._runtime.drive(join_queue(self.run._context, request), queued)
+        return None
 
     def _on_queued(
         self, refusal: RateLimited, seconds: float, delay: float, error: BaseException | None

@@ -55,6 +55,10 @@ class Job:
         self.is_interrupted = True
         self.lose_runs("its process is stopping")
 
+    def running(self) -> list[Run]:
+        """Return the runs whose job has not ended."""
+        return [run for run in self.runs if run._execution and not run._execution.has_ended]
+
     def lose_runs(self, reason: str) -> None:
-        for run in list(self.runs):
+        for run in self.running():
             run._lose(reason)

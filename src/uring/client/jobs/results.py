@@ -47,11 +47,12 @@ def postponement(error: BaseException | None) -> Snooze | RateLimited | None:
 
     If several subtasks of the job make such a request, the longest delay applies.
     """
-    causes = list(_causes(error))
-    requests = [each for each in causes if isinstance(each, Snooze | RateLimited)]
-    if len(requests) < len(causes):
-        return None
-    return max(requests, key=_delay, default=None)
+    requests = [each for each in _causes(error) if isinstance(each, Snooze | RateLimited)]
+    return max(requests, key=_delay) if is_postponement(error) else None
+
+
+def is_postponement(error: BaseException | None) -> bool:
+    return error is not None and all(isinstance(it, Snooze | RateLimited) for it in _causes(error))
 
 
 def gives_up(error: BaseException | None) -> bool:

@@ -254,9 +254,11 @@ class Runner:
             raise
         except BaseException:
             execution.run._lose("its process is stopping")
-            with self._runtime.shielded():
-                await self._until_result()
-            execution.finish()
+            try:
+                with self._runtime.shielded():
+                    await self._until_result()
+            finally:
+                execution.finish()
             raise
         execution.finish()
 
@@ -287,7 +289,7 @@ class Runner:
         return not (self._job.is_stopping or (changed and changed.paused) or run._loss)
 
     def _check_run(self) -> None:
-        for run in list(self._job.runs):
+        for run in self._job.running():
             self._check(run)
 
     def _check(self, run: Run) -> None:

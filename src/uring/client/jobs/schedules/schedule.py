@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 from uring.client.argument_checks import check_length, check_number, check_text, check_ttl
 from uring.client.errors import RETRY_SECONDS, InvalidValue
-from uring.client.jobs.execution import Job
+from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options

@@ -91,7 +91,9 @@ class Exchange:
             if not is_transient(error):
                 raise
             self._runtime.log.info("the timers wait: {error}", error=error)
-            if self.failing_since is None:
+            if not self.pending:
+                self.failing_since = None
+            elif self.failing_since is None:
                 self.failing_since = self._runtime.seconds()
             await self._runtime.sleep(RETRY_SECONDS)
         else:

@@ -9,6 +9,9 @@ from uring.client.jobs.timers.exchange import Found, Step
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import delete_op, put_op
 
+REFUSED_SECONDS = 30.0
+"""How long the worker does without the key after a full cluster has refused it."""
+
 
 class FullMarker(Step):
     """The key is only a hint, and usually changes in the transaction of a claim or a release.
@@ -22,17 +25,22 @@ class FullMarker(Step):
 
     def __init__(self, state: WorkerState) -> None:
         self.is_wanted = False
-        self.is_stored = False
+        self.is_stored: bool | None = False
+        """None while a request may or may not have been applied."""
+        self._refused_until = 0.0
         self._state = state
         self._stores = False
 
     def plan(self) -> bool:
         state = self._state
         session = state.session
+        if self._refused_until and session.runtime.seconds() < self._refused_until:
+            self.is_wanted = False
         if self.is_wanted == self.is_stored or session.lease is None or not session.registered_at:
             return False
         key = state.keys.full_key(session.lease.id)
         self._stores = self.is_wanted
+        self.is_stored = None
         self.characters = int(self.is_wanted)
         self.conditions = [state.is_registered]
         self.operations = [put_op(key, "", session.lease.id) if self.is_wanted else delete_op(key)]
@@ -46,4 +54,4 @@ class FullMarker(Step):
         return False
 
     def on_full_cluster(self) -> None:
-        self.is_wanted = False
+        self._refused_until = self._state.session.runtime.seconds() + REFUSED_SECONDS

@@ -60,26 +60,25 @@ class _Crash(Release):
             compare(claim.key, "revision", claim.revision),
             compare(worker, "created", since),
         ]
-        super().__init__(state, name, info, is_orphan, None, None, lambda: None)
-        self.transition = self._crash
+        super().__init__(state, name, info, is_orphan, None, None)
         self.reads = [state.keys.history + name]
 
     def plan(self) -> bool:
-        self.ended = None
+        self._ended = None
         try:
             return super().plan()
         except InvalidValue as error:  # the claim remains for a worker that can use the record
             self._state.log_error(self.name, f"cannot be retried by this worker: {error}")
             return False
 
-    def _crash(self, record: Record) -> Record:
+    def _transition(self, current: Record) -> Record:
         state = self._state
-        begun = record.begin(self._info.started)
+        begun = current.begin(self._info.started)
         now = state.session.clock.now_ms()
         crashed = begun.crash(now, state.job.options.rules, self._info.is_alone)
-        self.ended = begun, Result(0, crashed.error)
+        self._ended = begun, Result(0, crashed.error)
         return crashed
 
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
-        if self.ended is not None and self.ended[1].error == GIVEN_UP:
+        if self._ended is not None and self._ended[1].error == GIVEN_UP:
             self._state.log_error(self.name, f"is {GIVEN_UP}")

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias
+from functools import partial
 
 from msgspec.structs import replace
 
+from uring.client.errors import InvalidValue
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.execution import Execution
 from uring.client.jobs.results import Result
 from uring.client.jobs.timers.changes import as_operations
+from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Found, Operations, Step, all_hold
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
@@ -19,17 +23,15 @@ from uring.recipes.timers import ClaimInfo, Entry, Record
 
 RETRY_MS = 30_000
 """How long a timer waits if this worker cannot use its record."""
-Transition: TypeAlias = Callable[[Record], Record | None]
 
 
 class Release(Step):
-    """Applies :attr:`transition` to the claimed timer, as long as the conditions ``is_own`` hold.
+    """Applies :meth:`_transition` to the claimed timer, as long as the conditions ``is_own`` hold.
 
     ``timer`` and ``history`` are the keys as last seen.  If they have changed, for example because
     the timer was set again, the step is planned again with their current values.
     """
 
-    transition: Transition
     can_wait = True
 
     def __init__(
@@ -40,19 +42,20 @@ class Release(Step):
         is_own: Operations,
         timer: Item | None,
         history: Item | None,
-        on_end: Callable[[], None],
     ) -> None:
         self.name = name
         self.record = Record.of(timer)
-        self.ended: tuple[Record, Result] | None = None
+        self._ended: tuple[Record, Result] | None = None
         """The record with which the attempt began, and its result.  None leaves no history."""
         self._state = state
         self._info = info
         self._is_own = is_own
         self._timer = timer
         self._history = history
-        self._on_end = on_end
         self._has_space = True
+
+    def _transition(self, current: Record) -> Record | None:
+        raise NotImplementedError
 
     def plan(self) -> bool:
         state = self._state
@@ -66,11 +69,11 @@ class Release(Step):
             changes[keys.due_key(name, later)] = Entry(self._info.id).encode()
         else:
             changes |= keys.release(name, self.record, self._new_record())
-            if state.keep and self.ended is not None and self._has_space:
+            if state.keep and self._ended is not None and self._has_space:
                 state.has_added_history = True
                 self.conditions.append(_is_unchanged(keys.history + name, self._history))
                 changes |= add_event(
-                    keys, name, self._history, self._event(*self.ended), state.keep
+                    keys, name, self._history, self._event(*self._ended), state.keep
                 )
         self.operations = as_operations(changes)
         self.characters = sum(map(len, filter(None, changes.values())))
@@ -81,9 +84,9 @@ class Release(Step):
         if old is None:
             return None
         if old.id == self._info.id:
-            return self.transition(old)
+            return self._transition(old)
         # A timer that was set during the run keeps its due time, but shows the run's error.
-        result = self.ended and self.ended[1]
+        result = self._ended and self._ended[1]
         if result and result.error is not None and not result.is_interrupted:
             return replace(old, error=result.error, traceback=result.traceback)
         return old
@@ -110,8 +113,66 @@ class Release(Step):
     def on_full_cluster(self) -> None:
         self._has_space = False
 
+
+class OwnRelease(Release):
+    """Stores the result of this worker's attempt."""
+
+    def __init__(
+        self,
+        state: WorkerState,
+        due: Due,
+        info: ClaimInfo,
+        token: int,
+        timer: Item | None,
+        history: Item | None,
+    ) -> None:
+        is_own = [compare(state.keys.run + due.name, "created", token)]
+        super().__init__(state, due.name, info, is_own, timer, history)
+        self.execution: Execution | None = None
+        self._crashes = due.entry.crashes
+        self._change: Callable[[Record], Record | None] = lambda unchanged: unchanged
+
+    def send_result(self, begun: Record, result: Result) -> None:
+        self._change = partial(_after, begun, result, self._state.session.clock.now_ms())
+        if not result.is_snoozed:
+            self._ended = begun, result
+        self.send()
+
+    def send_unusable(self, error: InvalidValue) -> None:
+        """Leave a timer that this worker cannot run to another one, or for later."""
+        self._state.log_error(self.name, f"cannot run: {error}")
+        later = self._state.session.clock.now_ms() + RETRY_MS
+        self._change = partial(replace, start=later, error=describe_error(error), traceback=None)
+        self.send()
+
+    def send(self) -> None:
+        self._state.busy -= 1  # first, so that the next claim shares the transaction
+        self._state.exchange.add(self)
+
+    def _transition(self, current: Record) -> Record | None:
+        return self._change(current)
+
     def on_end(self) -> None:
-        self._on_end()
+        if self.execution is not None:
+            self.execution.finish()
+        self._state.job.isolation.release(self._crashes)
+
+
+def _after(begun: Record, result: Result, now: int, current: Record) -> Record | None:
+    """Return the timer after an attempt, or None if nothing is left of it."""
+    retry_at = 0 if result.retry_in is None else now + result.retry_in
+    new: Record | None
+    if result.is_interrupted:
+        new = begun.interrupt(retry_at)
+    elif result.is_blocked:
+        new = begun.postpone(retry_at)
+    elif result.is_snoozed:
+        new = begun.snooze(retry_at)
+    else:
+        new = begun.end(now, result.error, result.retry_in, result.exits)
+        new = new and replace(new, traceback=result.traceback)
+    # The data of a recurring timer may have been updated during the run.
+    return new and new.with_options_of(current)
 
 
 def _is_unchanged(key: str, item: Item | None) -> dict[str, object]:

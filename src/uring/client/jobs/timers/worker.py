@@ -1,7 +1,12 @@
 """The worker for a set of timers: one loop that exchanges the results of jobs for new claims.
 
-A timer goes from ``due_queue.py``, which chooses it, through this loop to ``attempt.py``, which
-claims it, starts its job and computes its result.  ``exchange.py`` sends the transactions.
+To follow a timer, read the loop below, and then these files in turn:
+
+1. ``due_queue.py`` chooses the timer.
+2. ``exchange.py`` sends all pending steps, claims and releases alike, in one transaction.
+3. ``claim.py`` starts the job once the claim has succeeded.
+4. ``../execution.py`` calls the job, and decides its result.
+5. ``release.py`` turns the result into a step for a later turn of the loop.
 """
 
 from __future__ import annotations
@@ -14,7 +19,7 @@ from uring.client.context import process_name
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
-from uring.client.jobs.timers.attempt import Attempt
+from uring.client.jobs.timers.claim import Claim
 from uring.client.jobs.timers.due_queue import Due, DueQueue
 from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.full_marker import FullMarker
@@ -113,7 +118,7 @@ class TimerWorker(JobSession):
 
     async def _run_loop(self) -> None:
         runtime = self.runtime
-        while True:
+        while self.error is None:  # in Twisted, a task that closes its session is not cancelled
             self._has_news = False
             claims = self._claim_due_timers()
             self._mark_if_full()
@@ -121,6 +126,7 @@ class TimerWorker(JobSession):
             if not self._exchange.pending:
                 await self._news.until(lambda: self._has_news, self._until_next_turn())
             elif hold > 0 and all(step.can_wait for step in self._exchange.pending):
+                # Only results are pending, and the next claim may share their transaction.
                 await self._news.until(lambda: self._has_news, min(hold, self._until_next_turn()))
             else:
                 is_full = not self._free_slots()
@@ -128,12 +134,12 @@ class TimerWorker(JobSession):
                 self._give_up_if_overdue()
                 if claims:
                     self._claimed_at = runtime.seconds()
-                if claims and is_full:
+                if claims and is_full and self.error is None:
                     await self._linger(claims)
 
-    def _claim_due_timers(self) -> list[Attempt]:
+    def _claim_due_timers(self) -> list[Claim]:
         """Add a claim to the exchange for each free slot, as long as timers are due."""
-        claims: list[Attempt] = []
+        claims: list[Claim] = []
         lease = self.lease
         free = self._free_slots()
         now = self.clock.now_ms()
@@ -143,7 +149,7 @@ class TimerWorker(JobSession):
                 continue
             number = next(self._numbers)
             info = ClaimInfo(due.entry.id, lease.id, self._process, now, number, merges=True)
-            claims.append(Attempt(self._shared, due, info, lease))
+            claims.append(Claim(self._shared, due, info, lease))
             self._exchange.add(claims[-1])
         return claims
 
@@ -162,17 +168,17 @@ class TimerWorker(JobSession):
             return LOOK_SECONDS
         return min(max((turn - self.clock.now_ms()) / 1000, 0.001), LOOK_SECONDS)
 
-    async def _linger(self, claims: Sequence[Attempt]) -> None:
+    async def _linger(self, claims: Sequence[Claim]) -> None:
         """Otherwise, short jobs form two groups that take turns, with twice the transactions."""
-        pending = self._exchange.pending
         await self._news.until(
-            lambda: not any(it.has_slot and it not in pending for it in reversed(claims)),
-            LINGER_SECONDS,
+            lambda: not any(each.is_running for each in reversed(claims)), LINGER_SECONDS
         )
 
     def _give_up_if_overdue(self) -> None:
         """A stopping worker gives up its lease after one TTL, so that others take its claims."""
         since = self._exchange.failing_since
+        if all(step is self._full_marker for step in self._exchange.pending) and self._job.runs:
+            return  # a hint is no reason to cancel the running jobs
         if (
             self._job.is_stopping
             and since is not None

@@ -1,7 +1,4 @@
-"""One attempt of a timer: its claim, the start of its job, and the result that its release stores.
-
-The methods of :class:`Attempt` are in the order in which they run.
-"""
+"""The step that claims a due timer, and then starts its job."""
 
 from __future__ import annotations
 
@@ -9,41 +6,39 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from msgspec.structs import replace
-
 from uring.client.errors import InvalidValue
-from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.execution import Execution, Progress
-from uring.client.jobs.results import Result
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.due_queue import Due, DueQueue
 from uring.client.jobs.timers.exchange import Found, Step, all_hold
 from uring.client.jobs.timers.isolation_mark import mark_claim
-from uring.client.jobs.timers.release import RETRY_MS, Release, Transition
+from uring.client.jobs.timers.release import OwnRelease
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.recipes.due_times import is_known_zone
-from uring.recipes.timers import ClaimInfo, Record
+from uring.recipes.timers import ClaimInfo
 
 
-class Attempt(Step):
-    """As a step of the exchange, this is the claim.  It occupies a slot until the job has ended."""
+class Claim(Step):
+    """Replaces the timer's entry in the index with a claim.  Creating it takes one of the slots."""
 
     def __init__(self, state: WorkerState, due: Due, info: ClaimInfo, lease: HeldLease) -> None:
         self.name = due.name
-        self.has_slot = True
         self._state = state
         self._due = due
         self._info = info
         self._lease = lease
         self._key = state.keys.run + due.name
-        self._token = 0
+        self._is_won = False
         self._execution: Execution | None = None
         state.busy += 1
 
-    # -- 1. the claim replaces the timer's entry in the index ------------------------------------
+    @property
+    def is_running(self) -> bool:
+        """Whether the timer's job has started, and has not ended."""
+        return self._execution is not None and not self._execution.has_ended
 
     def plan(self) -> bool:
         state = self._state
@@ -85,85 +80,49 @@ class Attempt(Step):
         return False
 
     def on_end(self) -> None:
-        if not self._token:
-            self._state.queue.put_back(self._due)  # unless it was lost to another worker
-            self._free_slot()
-            self._finish()
-
-    # -- 2. the job starts -----------------------------------------------------------------------
+        """Undo the preparations if the claim was not won.  Otherwise, its release does that."""
+        if not self._is_won:
+            state = self._state
+            state.queue.put_back(self._due)  # unless it was lost to another worker
+            state.busy -= 1
+            state.job.isolation.release(self._due.entry.crashes)
 
     def _start(self, token: int, timer: Item | None, history: Item | None) -> None:
+        """Start the job.  Its execution passes the result straight to the release."""
         state = self._state
         info = self._info
+        lease = self._lease
+        self._is_won = True
         state.queue.forget(self._due)
-        self._token = token
-        is_own = [compare(self._key, "created", token)]
-        self._release = Release(state, self.name, info, is_own, timer, history, self._finish)
-        record = self._release.record
+        release = OwnRelease(state, self._due, info, token, timer, history)
+        record = release.record
         if (
             record is None
             or (record.id, record.start, record.failed) != (info.id, self._due.time, False)
             or not is_known_zone(record.timetable.zone)
         ):
-            self._send_release(lambda unchanged: unchanged)  # this corrects the index
+            release.send()  # this corrects the index
             return
         try:
             begun = record.begin(info.started)
             due = begun.timetable.as_datetime(begun.due)
             data = begun.decode_data()
         except InvalidValue as error:
-            state.log_error(self.name, f"cannot run: {error}")
-            later = state.session.clock.now_ms() + RETRY_MS
-            text = describe_error(error)
-            self._send_release(partial(replace, start=later, error=text, traceback=None))
+            release.send_unusable(error)
             return
-        lease = self._lease
         run = Run(
             state.context, lease, self._key, state.name, begun.run_id, due, begun.attempts, token
         )
         run.timer = self.name
         run.data = data
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
-        execution = Execution(state.job, run, lease, progress, partial(self._on_result, begun))
+        execution = Execution(state.job, run, lease, progress, partial(release.send_result, begun))
         execution.in_thread = state.threads.run
+        release.execution = execution
         self._execution = execution
         if lease is not state.session.lease:
             run._lose("its lease expired or was revoked")
         execution.start(partial(mark_claim, state, self.name, info, token, lease))
-
-    # -- 3. the job has ended, and the release stores its result ---------------------------------
-
-    def _on_result(self, begun: Record, result: Result) -> None:
-        now = self._state.session.clock.now_ms()
-        retry_at = 0 if result.retry_in is None else now + result.retry_in
-        new: Record | None
-        if result.is_interrupted:
-            new = begun.interrupt(retry_at)
-        elif result.is_blocked:
-            new = begun.postpone(retry_at)
-        elif result.is_snoozed:
-            new = begun.snooze(retry_at)
-        else:
-            new = begun.end(now, result.error, result.retry_in, result.exits)
-            new = new and replace(new, traceback=result.traceback)
-        if not result.is_snoozed:
-            self._release.ended = begun, result
-        # The data of a recurring timer may have been updated during the run.
-        self._send_release(lambda current: new and new.with_options_of(current))
-
-    def _send_release(self, transition: Transition) -> None:
-        self._release.transition = transition
-        self._free_slot()  # first, so that the next claim shares the transaction
-        self._state.exchange.add(self._release)
-
-    def _free_slot(self) -> None:
-        self.has_slot = False
-        self._state.busy -= 1
-
-    def _finish(self) -> None:
-        if self._execution is not None:
-            self._execution.finish()
-        self._state.job.isolation.release(self._due.entry.crashes)
 
 
 class _RedundantEntry(Step):
