@@ -90,7 +90,7 @@ class WheelTests(TestCase):
         packages = ("client", "inputs", "integrations", "recipes", "runtime")
         packages = tuple(f"uring/{name}/" for name in packages)
         beside = {name for name in small if not name.startswith(packages)}
-        shared = ("__init__.py", "batching.py", "errors.py", "py.typed")
+        shared = ("__init__.py", "batching.py", "database.py", "errors.py", "py.typed")
         self.assertEqual(beside, {f"uring/{name}" for name in shared})
 
     def test_no_compiler_on_macos_and_windows(self):
