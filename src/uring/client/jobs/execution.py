@@ -181,12 +181,15 @@ class Execution:
         cancel()
 
     def _set_timer(self, time: float, function: Callable[[], None]) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._cancel_timer()
         if time < math.inf:
             delay = max(0.0, time - self._runtime.seconds())
             self._timer = self._runtime.call_later(delay, function)
+
+    def _cancel_timer(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
 
     def _set_kill_time(self, time: float | None) -> None:
         self._lease.move_kill_time(self._kill_at, time)
@@ -230,8 +233,7 @@ class Execution:
 
     def _end(self) -> None:
         self.has_ended = True
-        if self._timer is not None:
-            self._set_timer(math.inf, self._end)
+        self._cancel_timer()
         if self._kill_at is not None:
             self._set_kill_time(None)
         self.run._changed.notify()
@@ -330,7 +332,7 @@ class Execution:
             job.isolation.leave(self)
         self._lease.remove_user()
         if self._is_stuck and job.options.kills:
-            self._set_timer(math.inf, kill_process)
+            self._cancel_timer()
             kill_process()
         elif self._exit is not None:
             job.on_exit(self._exit)

@@ -101,14 +101,14 @@ class Claim(Step):
             or (record.id, record.start, record.failed) != (info.id, self._due.time, False)
             or not is_known_zone(record.timetable.zone)
         ):
-            release.send()  # this corrects the index
+            release.queue()  # this corrects the index
             return
         try:
             begun = record.begin(info.started)
             due = begun.timetable.as_datetime(begun.due)
             data = begun.decode_data()
         except InvalidValue as error:
-            release.send_unusable(error)
+            release.queue_unusable(error)
             return
         run = Run(
             state.context, lease, self._key, state.name, begun.run_id, due, begun.attempts, token
@@ -116,7 +116,7 @@ class Claim(Step):
         run.timer = self.name
         run.data = data
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
-        execution = Execution(state.job, run, lease, progress, partial(release.send_result, begun))
+        execution = Execution(state.job, run, lease, progress, partial(release.queue_result, begun))
         execution.in_thread = state.threads.run
         release.execution = execution
         self._execution = execution

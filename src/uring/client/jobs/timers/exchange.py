@@ -58,7 +58,7 @@ def all_hold(conditions: Operations, found: Found) -> bool:
 
 
 class Exchange:
-    """``on_news`` is called when a step is added, and when one ends."""
+    """``on_news`` is called when a step is added, and after each :meth:`send`."""
 
     def __init__(self, session: JobSession, on_news: Callable[[], None]) -> None:
         self.pending: dict[Step, None] = {}

@@ -63,7 +63,7 @@ class Release(Step):
         name = self.name
         self.conditions = [*self._is_own, _is_unchanged(keys.timer + name, self._timer)]
         changes: dict[str, str | None] = {keys.run + name: None}
-        if self.record is None and self._timer is not None:  # a later release may be able to run it
+        if self.record is None and self._timer is not None:  # a newer version may be able to run it
             state.log_error(name, "cannot run: this release cannot read its record")
             later = state.session.clock.now_ms() + RETRY_MS
             changes[keys.due_key(name, later)] = Entry(self._info.id).encode()
@@ -132,20 +132,21 @@ class OwnRelease(Release):
         self._crashes = due.entry.crashes
         self._change: Callable[[Record], Record | None] = lambda unchanged: unchanged
 
-    def send_result(self, begun: Record, result: Result) -> None:
+    def queue_result(self, begun: Record, result: Result) -> None:
         self._change = partial(_after, begun, result, self._state.session.clock.now_ms())
         if not result.is_snoozed:
             self._ended = begun, result
-        self.send()
+        self.queue()
 
-    def send_unusable(self, error: InvalidValue) -> None:
+    def queue_unusable(self, error: InvalidValue) -> None:
         """Leave a timer that this worker cannot run to another one, or for later."""
         self._state.log_error(self.name, f"cannot run: {error}")
         later = self._state.session.clock.now_ms() + RETRY_MS
         self._change = partial(replace, start=later, error=describe_error(error), traceback=None)
-        self.send()
+        self.queue()
 
-    def send(self) -> None:
+    def queue(self) -> None:
+        """Free the slot.  The worker's loop sends this step with its next transaction."""
         self._state.busy -= 1  # first, so that the next claim shares the transaction
         self._state.exchange.add(self)
 
