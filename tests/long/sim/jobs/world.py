@@ -24,7 +24,7 @@ from tests.long.sim.world import World
 from uring.client import context
 from uring.client.jobs.timers import changes, due_queue, history_cleanup
 from uring.client.partitions import worker_options
-from uring.integrations.sql import outbox_table
+from uring.integrations.sql.outbox_table import OutboxTable
 from uring.keyspace.commands import Revoke
 from uring.keyspace.records import CLIENT
 
@@ -119,7 +119,8 @@ class JobWorld(World):
             stack.callback(random.setstate, random.getstate())
             random.seed(self.seed)
             stack.enter_context(patch("random.seed"))  # autobahn calls it for each node
-            stack.enter_context(patch.object(outbox_table, "database_identity", lambda _: ()))
+            # The real value depends on the host and on the temporary directory.
+            stack.enter_context(patch.object(OutboxTable, "_identity", lambda *_: "simulated"))
             stack.enter_context(patch.object(worker_options, "describe_process", PROCESS.copy))
             stack.enter_context(patch("time.time", self.wall_time))
             host = SimpleNamespace(gethostname=lambda: "machine", getpid=lambda: 1)
