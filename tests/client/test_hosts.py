@@ -121,6 +121,21 @@ class HostTests(HostTestCase):
             assert codes[1:] == ["server"] and signal.getsignal(signal.SIGTERM) is server
         """)
 
+    async def test_sigterm_stops_a_worker_without_interrupting_its_wait(self):
+        """The same happens if the signal arrives just before the main thread blocks."""
+        await self.check("""
+            import threading
+            from uring.client.sync import Client
+            def signal_own_thread(run):
+                while sys._current_frames()[threading.main_thread().ident].f_code.co_name != "wait":
+                    time.sleep(0.01)
+                signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+            timers = Client(address, timeout=60).timers("signalled")
+            timers.set("now", after=0)
+            signal.alarm(60)
+            timers.run(signal_own_thread)
+        """)
+
     async def test_interrupted(self):
         """Ctrl-C ends the wait for a lock, and leaves no key."""
         await self.check("""

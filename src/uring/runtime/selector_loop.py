@@ -40,6 +40,7 @@ IDLE_SECONDS = 1.0
 EXIT_SECONDS = 3.0
 """The time that all finalizers together may wait for the client at the end of the interpreter."""
 _POLL_SECONDS = 0.002
+_SIGNAL_SECONDS = 1.0
 _CANCELLED_MAX = 1000
 _READ_BYTES = 1 << 16
 _WRITE_BYTES = 1 << 18
@@ -152,6 +153,13 @@ class SelectorLoop:
         Raises RuntimeError when the time for finalizers at the interpreter's end is over.
         """
         if not (self._lacks_thread or self._blocks_greenlets):
+            if threading.get_ident() == threading.main_thread().ident:
+                # Python runs a signal's handler only after the wait if the signal arrives just
+                # before the wait begins, or reaches another thread.
+                while timeout > _SIGNAL_SECONDS:
+                    if ended.acquire(timeout=_SIGNAL_SECONDS):
+                        return
+                    timeout -= _SIGNAL_SECONDS
             ended.acquire(timeout=-1 if timeout == math.inf else timeout)
             return
         deadline = monotonic() + timeout
