@@ -18,7 +18,7 @@ RATES = {
     "lost reply": 0.02,
     "late reply": 0.005,
     "duplicate request": 0.05,
-    "lost commit": 0.03,
+    "lost commit": 0.15,
 }
 """How often each kind comes in a second; for the last four, the share of operations it hits."""
 OF_OPERATIONS = ("lost reply", "late reply", "duplicate request", "lost commit")
