@@ -1,6 +1,6 @@
 """The job engine, which runs each due job in exactly one process.
 
 The ``schedules`` and ``timers`` packages decide which jobs are due, claim them and record their
-results.  Both use ``execution.py``, which calls the user's function; start there.  The retry rules
+results.  Start with ``execution.py``, which calls the user's function for both.  The retry rules
 are in :mod:`uring.recipes.retry_and_crash_rules`, because nodes use them too.
 """
