@@ -194,10 +194,12 @@ class PowerMachine(RuleBasedStateMachine):
     @rule(back=st.integers(0, 3), crash=CRASH)
     def delete(self, back: int, crash: int) -> None:
         """Delete the oldest appended keys."""
-        self.deleted = max(self.deleted, b"c%08d" % max(0, self.applied - back))
+        # Not self.deleted: after a crash, it can include keys that will be appended again.
+        end = b"c%08d" % max(0, self.applied - back)
+        self.deleted = max(self.deleted, end)
 
         def act() -> None:
-            job = self.directory.state.delete_range(b"c", self.deleted)
+            job = self.directory.state.delete_range(b"c", end)
             job.write()
             job.done()
 
