@@ -127,8 +127,8 @@ class GeneratorTests(Cases):
                 await anext(events)
 
         self.either(lambda client: next(stream(client)), waiting)
-        # A closed generator cannot wait, so the client closes in the background.
-        self.wait_until(lambda: not self.client._context._states)
+        if not isinstance(self.flavour, Sync | Asyncio):  # Twisted closes it in the background
+            self.wait_until(lambda: not self.client._context._states)
         self.client = self.new_client()
         self.wait_until(lambda: not self.leased())
 
