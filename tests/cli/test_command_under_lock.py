@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 from subprocess import PIPE, Popen
 
 from twisted.internet import reactor
+from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
-from twisted.trial.unittest import TestCase
+from twisted.trial.unittest import SkipTest, TestCase
 
 from tests.selection import slow
 from uring.testing import start_node
@@ -53,8 +55,16 @@ class KilledTests(TestCase):
         await self.assertEnds(process)
 
     async def test_signals_terminate_the_command_and_its_exit_code_is_passed_on(self):
-        process = await self.holder("trap 'exit 5' TERM; sleep 50 & echo; wait")
+        process = await self.holder("trap 'exit 5' TERM; (echo; exec sleep 50) & wait")
         process.terminate()
         process.send_signal(signal.SIGHUP)
         await self.assertEnds(process)
         self.assertEqual(await deferToThread(process.wait), 5)
+
+    async def test_signal_that_reaches_another_thread_terminates_the_command(self):
+        if sys.platform != "linux":
+            raise SkipTest("only Linux lets a process signal another one's thread")
+        process = await self.holder("echo; exec sleep 50")
+        await deferLater(reactor, 0.5)  # until the main thread waits
+        os.kill(max(map(int, os.listdir(f"/proc/{process.pid}/task"))), signal.SIGTERM)
+        await self.assertEnds(process)

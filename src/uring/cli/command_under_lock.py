@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from queue import SimpleQueue
+from contextlib import suppress
+from queue import Empty, SimpleQueue
 from subprocess import Popen
 from threading import Thread
 from typing import TYPE_CHECKING
@@ -22,6 +23,7 @@ ORPHAN_SHARE = 0.25
 """If this process is killed, the command has this share of the TTL instead, if that is shorter.
 The lease is renewed after each third of it, so the command exits before the lock is free."""
 _EXITED, _LOST = -1, -2
+_SIGNAL_SECONDS = 0.5
 
 
 def run_command(
@@ -59,7 +61,7 @@ def run_command(
 
         Thread(target=report, args=(child.wait, _EXITED), daemon=True).start()
         Thread(target=report, args=(lock.wait_lost, _LOST), daemon=True).start()
-        while (event := events.get()) > 0 and is_from_terminal(event, child.pid):
+        while (event := _next_event(events)) > 0 and is_from_terminal(event, child.pid):
             pass  # the command has received this Ctrl-C, too, and decides what to do
         if event != _EXITED:
             processes.terminate(GRACE_SECONDS)
@@ -67,3 +69,13 @@ def run_command(
         processes.wait()
         processes.close()
     return code if code >= 0 else BY_SIGNAL - code
+
+
+def _next_event(events: SimpleQueue[int]) -> int:
+    """Wake up regularly, because Python runs signal handlers only while the main thread is awake.
+
+    A signal does not end the wait if it arrives just before it, or reaches another thread.
+    """
+    while True:
+        with suppress(Empty):
+            return events.get(timeout=_SIGNAL_SECONDS)
