@@ -73,6 +73,7 @@ class Attempts:
         attempt = Attempt(process, run, self._world.now)
         process.note(f"starts {self._name} {run.id} #{run.attempt}, token {run.token}")
         self._check_time(process, run)
+        self._check_last_attempt(run)
         if attempt.lease not in self._world.revoked:
             for other in self.all:
                 self._check_exclusion(other, run)
@@ -88,6 +89,15 @@ class Attempts:
         latest = self._world.wall_time() + max(0.0, process.highest_skew)
         is_retry = run.attempt > 1 or self.of_run(run.id) or self.retried_runs
         self._require(is_retry or due <= latest + 0.002, f"starts {due - latest:.3f} s early")
+
+    def _check_last_attempt(self, run):
+        options = self._workload.options
+        is_exhausted = options["max_attempts"] and run.attempt >= options["max_attempts"]
+        # A time limit can run out before the job is called, unseen by the model.
+        if run.is_last_attempt and not is_exhausted and not options["time_limit"]:
+            failures = sum(each.outcome in ("fail", "uncommitted") for each in self.of_run(run.id))
+            is_last = failures >= options["retries"]
+            self._require(is_last, f"{run.id} has no retry left after {failures} failures")
 
     def _check_exclusion(self, other, run):
         if other.lease in self._world.revoked:
@@ -155,6 +165,8 @@ async def perform(attempt):
         attempt.outcome = outcome
         attempt.ended = world.now
         attempt.was_held = attempt.run.is_held
+        has_expired = attempt.lease in world.ended_leases and attempt.lease not in world.revoked
+        world.workload.require(not (attempt.was_held and has_expired), "a run outlives its lease")
         process.note(f"ends {attempt.run.id} #{attempt.run.attempt}: {outcome}")
     errors = {"fail": JobFailed(), "snooze": Snooze(process.random.random()), "give up": GiveUp()}
     if (error := errors.get(outcome)) is not None:

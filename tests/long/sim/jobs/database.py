@@ -136,9 +136,12 @@ class SimConnection(Connection):
 
     def _try(self, statement, parameters):
         fault = self._database.fault
+        faults = self._database.world.job_faults
         is_write = not statement.startswith("SELECT")
         if fault == "away":
             self._driver.rollback()
+            raise _error("SQLITE_IOERR")
+        if statement.startswith("DELETE") and faults.strikes("failed delete"):
             raise _error("SQLITE_IOERR")
         if fault == "read-only" and is_write:
             raise _error("SQLITE_READONLY")

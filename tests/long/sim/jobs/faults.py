@@ -19,9 +19,10 @@ RATES = {
     "late reply": 0.005,
     "duplicate request": 0.05,
     "lost commit": 0.15,
+    "failed delete": 0.4,
 }
-"""How often each kind comes in a second; for the last four, the share of operations it hits."""
-OF_OPERATIONS = ("lost reply", "late reply", "duplicate request", "lost commit")
+"""How often each kind comes in a second; for the last five, the share of operations it hits."""
+OF_OPERATIONS = ("lost reply", "late reply", "duplicate request", "lost commit", "failed delete")
 FAR_AHEAD_SECONDS = 90.0
 
 
