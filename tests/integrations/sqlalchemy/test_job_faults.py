@@ -74,7 +74,7 @@ class OutageTests(JobTestCase):
         history = self.client.schedule("report").history()
         self.assertEqual({(it.attempt, it.outcome) for it in history}, {(1, "succeeded")})
 
-    def test_connection_lost_at_the_commit_is_no_failure(self):
+    def check_connection_lost_after_the_job(self, event):
         is_doomed = threading.local()
 
         @self.timers.handler()
@@ -83,24 +83,16 @@ class OutageTests(JobTestCase):
             is_doomed.value = run.attempt == 1
 
         self.timers.set(None, "a", after=0)
-        self.fail_while("commit", lambda: vars(is_doomed).pop("value", False))
+        self.fail_while(event, lambda: vars(is_doomed).pop("value", False))
         with self.assertLogs("uring"):
             self.run_timers()
         self.assertEqual((self.effects(), self.outcomes()), (["a"], ["interrupted", "succeeded"]))
+
+    def test_connection_lost_at_the_commit_is_no_failure(self):
+        self.check_connection_lost_after_the_job("commit")
 
     def test_connection_lost_at_the_final_flush_is_no_failure(self):
-        is_doomed = threading.local()
-
-        @self.timers.handler()
-        def job(run, session):
-            self.work(run, session)
-            is_doomed.value = run.attempt == 1
-
-        self.timers.set(None, "a", after=0)
-        self.fail_while("before_cursor_execute", lambda: vars(is_doomed).pop("value", False))
-        with self.assertLogs("uring"):
-            self.run_timers()
-        self.assertEqual((self.effects(), self.outcomes()), (["a"], ["interrupted", "succeeded"]))
+        self.check_connection_lost_after_the_job("before_cursor_execute")
 
     def test_duplicate_run_is_shown_as_skipped(self):
         self.timers.handler()(self.work)

@@ -30,7 +30,7 @@ these phases, such as a database outage, does not count against the job.
 
 
 class Executing(Protocol):
-    """What a run needs from the :class:`~uring.client.jobs.execution.Execution` of its job."""
+    """The part of :class:`~uring.client.jobs.execution.Execution` that its run uses."""
 
     phase: Phase
     began: float

@@ -167,7 +167,7 @@ class Outbox:
                     relay.relay(timers, claims)
             if relay.undecodable:
                 raise Unavailable(undecodable(relay.undecodable[0]))
-            # What was appended to a row after it was applied is newer than this call.
+            # A change that was appended to a row after it was applied is newer than this call.
             applied = {row.digest: row.change_id for row in relay.applied}
             waiting = {
                 row.digest: row.series_id

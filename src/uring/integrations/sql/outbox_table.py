@@ -301,7 +301,7 @@ class OutboxTable:
     ) -> Claimed:
         """Like :meth:`claim`, but return the whole rows, and also read the rows ``others``.
 
-        Those have usually been deleted, in which case this takes only one statement.
+        The rows in ``others`` have usually been deleted, so one statement is usually enough.
         """
         listed, parameters = sql_list("digest", digests)
         named, more = sql_list("other", others)

@@ -23,7 +23,7 @@ _shared_tables: dict[Backend, str] = {}
 
 
 class Access(Enum):
-    """What a connection can do with a table.  The values are for messages."""
+    """A connection's level of access to a table.  The values appear in messages."""
 
     MISSING = "its table does not exist"
     FORBIDDEN = "the database user may not write to its table"

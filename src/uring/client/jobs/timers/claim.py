@@ -52,7 +52,7 @@ class Claim(Step):
             self.conditions = (
                 compare(due.key, "revision", due.revision),
                 compare(self._key, "revision", 0),
-                state.is_registered,  # nobody looks for the claims of a former worker
+                state.registration_check,  # nobody looks for the claims of a former worker
             )
             claim = put_op(self._key, self._value)
             self.operations = (*map(get_op, self.reads), delete_op(due.key), claim)
@@ -65,12 +65,12 @@ class Claim(Step):
 
     def on_conflict(self, found: Found) -> bool:
         state = self._state
-        is_still_due, _, is_registered = self.conditions
+        is_still_due, _, registration_check = self.conditions
         claim = found.get(self._key)
         if claim is not None and claim.value == self._value:  # the reply to the claim was lost
             history = found.get(state.keys.history + self.name)
             self._start(claim.revision, found.get(self.reads[0]), history)
-        elif not all_hold([is_registered], found):
+        elif not all_hold([registration_check], found):
             if self._lease is state.session.lease:
                 state.session.lose_lease("the lease expired or was revoked")
         else:

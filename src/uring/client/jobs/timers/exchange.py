@@ -7,6 +7,7 @@ succeeded, or one of its own conditions has failed.
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
@@ -35,9 +36,9 @@ class Step:
     can_wait = False
     """Whether no job is waiting for it, so that it may wait a moment to share a transaction."""
 
+    @abstractmethod
     def plan(self) -> bool:
         """Set the conditions and operations, or return False if there is nothing left to do."""
-        raise NotImplementedError
 
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
         """``results`` has the JSON of each operation's key, as it was before the operation."""

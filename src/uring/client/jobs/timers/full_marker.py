@@ -42,7 +42,7 @@ class FullMarker(Step):
         self._stores = self.is_wanted
         self.is_stored = None
         self.characters = int(self.is_wanted)
-        self.conditions = [state.is_registered]
+        self.conditions = [state.registration_check]
         self.operations = [put_op(key, "", session.lease.id) if self.is_wanted else delete_op(key)]
         return True
 

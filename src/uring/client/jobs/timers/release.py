@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable
 from functools import partial
 
@@ -54,8 +55,9 @@ class Release(Step):
         self._history = history
         self._has_space = True
 
+    @abstractmethod
     def _transition(self, current: Record) -> Record | None:
-        raise NotImplementedError
+        """Return the timer's new record, or None to delete the timer."""
 
     def plan(self) -> bool:
         state = self._state

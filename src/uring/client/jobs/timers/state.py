@@ -1,4 +1,4 @@
-"""What the parts of one timer worker share."""
+"""The state that the parts of one timer worker share."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class WorkerState:
     """Whether the history has grown since its size was last checked."""
     busy: int = 0
     """The number of timers that are being claimed, or whose job is running."""
-    is_registered: dict[str, Any] = field(factory=dict)
+    registration_check: dict[str, Any] = field(factory=dict)
     """The condition that the worker's key exists, under its current lease."""
 
     def log_error(self, timer: str, text: str) -> None:

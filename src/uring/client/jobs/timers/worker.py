@@ -53,7 +53,7 @@ class TimerWorker(JobSession):
     def __init__(self, context: Context, name: str, ttl: float, job: Job, concurrency: int) -> None:
         keys = Keys(name)
         super().__init__(context, keys.worker, ttl, job.options.silent_for)
-        self._keys = keys
+        self._layout = keys
         self._job = job
         self._concurrency = concurrency
         self._process = process_name()
@@ -78,7 +78,7 @@ class TimerWorker(JobSession):
     async def serve(self, keep: int | None) -> None:
         """Claim and run due timers until this worker is asked to stop."""
         self.open(
-            self._follow(FollowedKeys(self._context, self._keys.worker)),
+            self._follow(FollowedKeys(self._context, self._layout.worker)),
             self._follow_options(keep),
             self._follow_full_workers(),
             self._queue.follow(),
@@ -199,7 +199,7 @@ class TimerWorker(JobSession):
             self._exchange.add(marker)
 
     async def _follow_full_workers(self) -> None:
-        async with FollowedKeys(self._context, self._keys.full) as changes:
+        async with FollowedKeys(self._context, self._layout.full) as changes:
             async for self._full_workers, _ in changes:
                 self._share_timers()
 
@@ -207,7 +207,7 @@ class TimerWorker(JobSession):
         if self.key in self.keys:
             workers = sorted(self.keys)
             full = {
-                key.replace(self._keys.full, self._keys.worker, 1) for key in self._full_workers
+                key.replace(self._layout.full, self._layout.worker, 1) for key in self._full_workers
             }
             self._queue.share(workers.index(self.key), [each in full for each in workers])
         self._note_news()
@@ -215,11 +215,11 @@ class TimerWorker(JobSession):
     # -- the session -----------------------------------------------------------------------------
 
     async def _follow_options(self, keep: int | None) -> None:
-        while not await self.tried(store_keep(self._context, self._keys, keep)):
+        while not await self.tried(store_keep(self._context, self._layout, keep)):
             pass
-        async with FollowedKeys(self._context, self._keys.options) as changes:
+        async with FollowedKeys(self._context, self._layout.options) as changes:
             async for keys, _ in changes:
-                self._shared.keep = keep_of(keys.get(self._keys.options))
+                self._shared.keep = keep_of(keys.get(self._layout.options))
                 self._cleanup.request()
                 self._orphans.request()
                 self._note_news()
@@ -229,7 +229,7 @@ class TimerWorker(JobSession):
 
     def _on_registered(self) -> None:
         assert self.lease is not None
-        self._shared.is_registered = compare(self.key, "lease", self.lease.id)
+        self._shared.registration_check = compare(self.key, "lease", self.lease.id)
         self._full_marker.is_stored = False
         self._share_timers()
 
