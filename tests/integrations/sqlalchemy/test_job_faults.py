@@ -1,6 +1,7 @@
 """A fault of the database or of uring never counts against a job, and no work is dropped."""
 
 import asyncio
+import sqlite3
 import threading
 
 import flask
@@ -53,10 +54,10 @@ class JobTestCase(DatabaseTestCase):
 
 @slow
 class OutageTests(JobTestCase):
-    def fail_while(self, kind, is_down):
+    def fail_while(self, kind, is_down, cause=None):
         def fail(*_):
             if is_down():
-                raise OperationalError("", {}, OSError("connection lost"))
+                raise OperationalError("", {}, cause or OSError("connection lost")) from cause
 
         event.listen(self.engine, kind, fail)
 
@@ -74,7 +75,7 @@ class OutageTests(JobTestCase):
         history = self.client.schedule("report").history()
         self.assertEqual({(it.attempt, it.outcome) for it in history}, {(1, "succeeded")})
 
-    def check_connection_lost_after_the_job(self, event):
+    def check_outage_after_the_job(self, kind, cause=None):
         is_doomed = threading.local()
 
         @self.timers.handler()
@@ -83,16 +84,21 @@ class OutageTests(JobTestCase):
             is_doomed.value = run.attempt == 1
 
         self.timers.set(None, "a", after=0)
-        self.fail_while(event, lambda: vars(is_doomed).pop("value", False))
+        self.fail_while(kind, lambda: vars(is_doomed).pop("value", False), cause)
         with self.assertLogs("uring"):
             self.run_timers()
         self.assertEqual((self.effects(), self.outcomes()), (["a"], ["interrupted", "succeeded"]))
 
     def test_connection_lost_at_the_commit_is_no_failure(self):
-        self.check_connection_lost_after_the_job("commit")
+        self.check_outage_after_the_job("commit")
 
     def test_connection_lost_at_the_final_flush_is_no_failure(self):
-        self.check_connection_lost_after_the_job("before_cursor_execute")
+        self.check_outage_after_the_job("before_cursor_execute")
+
+    def test_read_only_sqlite_at_the_commit_is_no_failure(self):
+        cause = sqlite3.OperationalError("attempt to write a readonly database")
+        cause.sqlite_errorname = "SQLITE_READONLY"
+        self.check_outage_after_the_job("commit", cause)
 
     def test_duplicate_run_is_shown_as_skipped(self):
         self.timers.handler()(self.work)

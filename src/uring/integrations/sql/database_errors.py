@@ -6,7 +6,10 @@ from uring.integrations.sql.backend import driver_codes
 
 _CONFLICTS = ("40001", "40P01")
 """PostgreSQL's codes for a serialization failure and a deadlock."""
-_OUTAGES = ("08", "53", "57P0", "25006", "SQLITE_BUSY", "SQLITE_FULL", "SQLITE_IOERR")
+_OUTAGES = (
+    *("08", "53", "57P0", "25006"),
+    *("SQLITE_BUSY", "SQLITE_CANTOPEN", "SQLITE_FULL", "SQLITE_IOERR", "SQLITE_READONLY"),
+)
 """How the codes begin for a database that is away, full, shutting down, read-only or locked."""
 _CONNECTION_ERRORS = ("OperationalError", "InterfaceError")
 

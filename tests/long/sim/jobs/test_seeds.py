@@ -19,7 +19,7 @@ from tests.selection import slow
 JOBS = Options(layer="jobs")
 QUICK_BUGS = {
     "a job ignores a cancellation in the outbox": 14,
-    "a relayed change is applied again": 108,
+    "a relayed change is applied again": 50,
     "a timer starts early": 0,
 }
 """Planted bugs, and the first seeds to try."""
