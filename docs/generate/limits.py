@@ -16,7 +16,7 @@ from uring.cli import json_input
 from uring.cli.import_export import importer
 from uring.client.argument_checks import DATA_BYTES_MAX
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
-from uring.client.jobs.timers.timers import CONCURRENCY_MAX
+from uring.client.jobs.timers.limits import CONCURRENCY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace

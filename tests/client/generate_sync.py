@@ -51,7 +51,8 @@ HELD = {"is_held": False, "is_current": False, "now": ()}
 """The attributes that have another value in a forked child."""
 CONSTANT = {
     "Assignment": {"name", "data", "token"},
-    "Run": {"name", "id", "due", "attempt", "token", "timer", "data", "is_last_attempt"},
+    "Run": {"name", "id", "due", "attempt", "token", "timer", "data", "is_last_attempt"}
+    | {"concurrency_key"},
 }
 """The fields that never change, so that a job reads them without waiting for a busy loop."""
 LOADING = {
@@ -91,7 +92,7 @@ class Blocking(ast.NodeTransformer):
             return ast.parse("Callable[[Run], JobResult]", mode="eval").body
         self.generic_visit(node)
         name, inner = ast.unparse(node.value), node.slice
-        if name in ("Awaitable", "Coroutine"):
+        if name in ("Awaitable", "MaybeAwaitable", "Coroutine"):
             return inner.elts[-1] if isinstance(inner, ast.Tuple) else inner
         if name in ("AsyncIterator", "AsyncGenerator"):
             item = inner.elts[0] if isinstance(inner, ast.Tuple) else inner

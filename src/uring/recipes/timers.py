@@ -1,8 +1,10 @@
 """The keys of timers, their values, and the rules by which these change.
 
-Each timer has a :class:`Record`.  Unless it is given up, it also has either a key in the index of
-due times or a :class:`ClaimInfo`, and every transaction preserves this.  A claim has no lease, so
-that a worker's death cannot lose a timer.  Times are in milliseconds since 1970.
+Each timer has a :class:`Record`.  Unless it is given up, it also has either an entry in an index
+of due times or a :class:`ClaimInfo`, and every transaction preserves this.  A claim has no lease,
+so that a worker's death cannot lose a timer.  Times are in milliseconds since 1970.
+
+The timers that have a concurrency key are in the indexes of ``keyed_timers.py``.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from msgspec.structs import replace
 
 from uring.recipes.due_times import Timetable, latest_due
 from uring.recipes.errors import InvalidValue
+from uring.recipes.keyed_timers import TIME_DIGITS, KeyedIndex, Position
 from uring.recipes.locks import lock_key
 from uring.recipes.retry_and_crash_rules import (
     GIVEN_UP,
@@ -25,7 +28,6 @@ from uring.recipes.stored_json import Stored
 
 PREFIX = "timers/"
 SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
-_TIME_DIGITS = 15
 
 
 class Entry(Stored, frozen=True):
@@ -59,6 +61,9 @@ class ClaimInfo(Stored, frozen=True):
     """Whether the client runs no other job; only stored if a crash can end the run."""
     merges: bool = False
     """Whether the worker preserves changes to the record during the run; 0.4 overwrites them."""
+    concurrency_key: str | None = None
+    slot: int = 0
+    """The slot that the run has taken, if it has a key.  The record's key may have changed."""
 
 
 class WorkerInfo(Stored, frozen=True):
@@ -67,6 +72,8 @@ class WorkerInfo(Stored, frozen=True):
     process: str
     clock_ahead: int = 0
     """The seconds by which its clock is ahead of the cluster's, if that is too much."""
+    per_key: int | None = None
+    has_rate_limit: bool = False
 
 
 class Record(Stored, frozen=True):
@@ -101,6 +108,7 @@ class Record(Stored, frozen=True):
     """The end of the traceback that belongs to ``error``."""
     snoozes: int = 0
     """How often the job has snoozed its run for ``due``."""
+    concurrency_key: str | None = None
 
     @property
     def is_recurring(self) -> bool:
@@ -138,7 +146,13 @@ class Record(Stored, frozen=True):
 
     def with_options_of(self, other: Record) -> Self:
         """Return this state, with the options and the data of ``other``."""
-        return replace(self, timetable=other.timetable, missed=other.missed, data=other.data)
+        return replace(
+            self,
+            timetable=other.timetable,
+            missed=other.missed,
+            data=other.data,
+            concurrency_key=other.concurrency_key,
+        )
 
     def begin(self, now: int) -> Self:
         """Count an attempt that starts ``now``.  Raises InvalidValue for an unusable timetable."""
@@ -232,6 +246,7 @@ class Keys:
         self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
         self.full = f"{self.prefix}full/"
         self.outbox = f"{self.prefix}outbox/"
+        self.keyed = KeyedIndex(self.prefix)
 
     def worker_key(self, lease: int) -> str:
         return lock_key(self.worker.removesuffix("/"), lease)
@@ -241,18 +256,29 @@ class Keys:
 
     def due_before(self, time: int) -> str:
         """Return the end of the range of the index that has the times before ``time``."""
-        return f"{self.due}{time:0{_TIME_DIGITS}}"
+        return f"{self.due}{time:0{TIME_DIGITS}}"
 
     def due_key(self, name: str, time: int) -> str:
         return f"{self.due_before(time)}/{name}"
 
+    def entry_keys(self, name: str, time: int, concurrency_key: str | None) -> tuple[str, ...]:
+        """Return the keys that a waiting timer has in the indexes."""
+        if concurrency_key is None:
+            return (self.due_key(name, time),)
+        return self.keyed.entry_keys(Position(concurrency_key, time, name))
+
+    def entries(self, name: str, record: Record) -> dict[str, str]:
+        """Return the index entries of a waiting timer."""
+        keys = self.entry_keys(name, record.start, record.concurrency_key)
+        return dict.fromkeys(keys, record.entry.encode())
+
     def expiry_key(self, name: str, time: int) -> str:
-        return f"{self.expiry}{time:0{_TIME_DIGITS}}/{name}"
+        return f"{self.expiry}{time:0{TIME_DIGITS}}/{name}"
 
     def parse_due(self, key: str, index: str | None = None) -> tuple[int, str]:
         """Return the time and the name in a key of ``due`` or ``index``.  Raises InvalidValue."""
         time, _, name = key.removeprefix(index or self.due).partition("/")
-        if len(time) != _TIME_DIGITS or not time.isdecimal():
+        if len(time) != TIME_DIGITS or not time.isdecimal():
             raise InvalidValue(f"{key!r} is not the key of a due time")
         return int(time), name
 
@@ -265,11 +291,11 @@ class Keys:
         """
         changes = {self.timer + name: None if new is None else new.encode()}
         if old is not None and not (old.failed or is_running):
-            changes[self.due_key(name, old.start)] = None
+            changes |= dict.fromkeys(self.entry_keys(name, old.start, old.concurrency_key))
         if old is not None and old.error is not None:
             changes[self.failed + name] = None
         if new is not None and not (new.failed or is_running):
-            changes[self.due_key(name, new.start)] = new.entry.encode()
+            changes |= self.entries(name, new)
         if new is not None and new.error is not None:
             changes[self.failed + name] = Failure(new.error, new.crashes, new.failed).encode()
         return changes
@@ -282,5 +308,5 @@ class Keys:
         """Return the changes that replace a timer when its claim is deleted."""
         changes = self.changes(name, old, new, is_running=True)
         if new is not None and not new.failed:
-            changes[self.due_key(name, new.start)] = new.entry.encode()
+            changes |= self.entries(name, new)
         return changes

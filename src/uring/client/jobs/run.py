@@ -73,6 +73,8 @@ class Run(FencedKey):
     """The ``data`` with which the timer was set, or None for a schedule."""
     is_last_attempt: bool = True
     """Whether this is the last attempt.  If True, the run will not be retried if it fails."""
+    concurrency_key: str | None = None
+    """The ``concurrency_key`` with which the timer was set, or None."""
     _execution: Executing | None = field(default=None, init=False)
     """None in a local run."""
 

@@ -953,6 +953,11 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
         """Whether this is the last attempt.  If True, the run will not be retried if it fails."""
         return self._core.is_last_attempt
 
+    @property
+    def concurrency_key(self) -> str | None:
+        """The ``concurrency_key`` with which the timer was set, or None."""
+        return self._core.concurrency_key
+
 
 class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
     """A recurring job, returned by :meth:`Client.schedule`.
@@ -1085,6 +1090,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         missed: Literal["all", "last"] = "last",
         data: Any = None,
         replace: Replace = True,
+        concurrency_key: str | None = None,
     ) -> Timer:
         """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
@@ -1103,6 +1109,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
             a timer that is waiting, also for a retry, is returned unchanged, but one that is
             running or has failed for good is replaced.  A run then always starts after this call.
+        :param concurrency_key: A string of up to 200 bytes that groups timers, such as those of one
+            tenant.  Keys take turns, and ``per_key`` of :meth:`run` limits the runs of each.
         """
         return self._wait(
             self._core.set,
@@ -1115,6 +1123,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             missed=missed,
             data=data,
             replace=replace,
+            concurrency_key=concurrency_key,
         )
 
     def set_many(self, timers: Mapping[str, TimerArguments], *, replace: Replace = True) -> None:
@@ -1181,6 +1190,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
+        per_key: int | None = None,
+        rate_limit: RateLimit | Callable[[Any], RateLimit | None] | None = None,
     ) -> None:
         """Call ``job(run)`` for each due timer that this process claims.
 
@@ -1198,6 +1209,11 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         :param backoff: The initial and maximum delay between retries, in seconds, such as ``(5,
             3600)``.  You can also pass a function that takes the number of failures and returns the
             delay.
+        :param per_key: The maximum number of runs with the same ``concurrency_key`` at a time, in
+            all workers together.
+        :param rate_limit: A :class:`RateLimit` that must grant a call before each attempt.  You can
+            also pass a function that takes the timer's ``concurrency_key``, which may be None, and
+            returns a rate limit or None.  It is called again every few seconds while timers wait.
         """
         self._wait(
             self._core.run,
@@ -1208,6 +1224,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             time_limit=time_limit,
             on_stuck=on_stuck,
             backoff=backoff,
+            per_key=per_key,
+            rate_limit=rate_limit,
         )
 
     def start(
@@ -1220,6 +1238,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
+        per_key: int | None = None,
+        rate_limit: RateLimit | Callable[[Any], RateLimit | None] | None = None,
     ) -> None:
         """Like :meth:`run`, but return immediately and run the timers in the background.
 
@@ -1234,6 +1254,8 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             time_limit=time_limit,
             on_stuck=on_stuck,
             backoff=backoff,
+            per_key=per_key,
+            rate_limit=rate_limit,
         )
 
     def local_run(
@@ -1244,6 +1266,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         token: int = 1,
         *,
         is_last_attempt: bool = True,
+        concurrency_key: str | None = None,
     ) -> Run:
         """Return a :class:`Run` that a unit test can pass to the job without a cluster.
 
@@ -1252,7 +1275,13 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         True.
         """
         return self._call(
-            self._core.local_run, name, data, due, token, is_last_attempt=is_last_attempt
+            self._core.local_run,
+            name,
+            data,
+            due,
+            token,
+            is_last_attempt=is_last_attempt,
+            concurrency_key=concurrency_key,
         )
 
 

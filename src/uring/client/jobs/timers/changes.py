@@ -332,6 +332,7 @@ def _by_key(items: Iterable[Item | None]) -> dict[str, Item]:
 async def _clean_index(calls: KeyCalls, pending: _Pending, overwritten: Item | None) -> None:
     """If this fails, a worker deletes the key when it finds it out of date."""
     if (old := Record.of(overwritten)) is not None:
-        key = pending.keys.due_key(pending.change.name, old.start)
+        entries = pending.keys.entries(pending.change.name, old)
+        are_stale = [compare(key, "value", value) for key, value in entries.items()]
         with suppress(UringError):
-            await calls.txn([compare(key, "value", old.entry.encode())], [delete_op(key)])
+            await calls.txn(are_stale, [delete_op(key) for key in entries])

@@ -11,10 +11,11 @@ from zoneinfo import ZoneInfo
 import msgspec
 from attrs import field, frozen
 
-from uring.client.argument_checks import check_seconds, encode_data
+from uring.client.argument_checks import check_name, check_seconds, encode_data
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
 from uring.recipes.due_times import TIME_MAX, Timetable
+from uring.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
 from uring.recipes.timers import Record
 
 UNLESS_WAITING: Final = "unless_waiting"
@@ -32,6 +33,16 @@ def check_replace(replace: Any) -> Replace:
     return bool(replace)
 
 
+def check_concurrency_key(key: Any) -> str | None:
+    if key is None:
+        return None
+    if not isinstance(key, str):
+        raise InvalidType(f"concurrency_key must be a string, such as 'tenant/7', not {key!r:.100}")
+    if not key:
+        raise InvalidValue("concurrency_key must not be empty; pass None for a timer without a key")
+    return check_name("concurrency_key", key, CONCURRENCY_KEY_BYTES_MAX)
+
+
 class TimerArguments(TypedDict, total=False):
     after: float | timedelta | None
     at: datetime | None
@@ -41,6 +52,7 @@ class TimerArguments(TypedDict, total=False):
     missed: Literal["all", "last"]
     data: Any
     replace: Replace
+    concurrency_key: str | None
 
 
 @frozen
@@ -60,6 +72,7 @@ class Timer:
     :ivar traceback: The last part of the traceback for ``error``, or None.
     :ivar snoozes: How often the job has snoozed the current run, or has met a rate limit.
     :ivar next_attempt: When the current run's next attempt is due, or None if the timer has failed.
+    :ivar concurrency_key: The key whose limits apply to the timer, or None.
     """
 
     name: str
@@ -74,6 +87,7 @@ class Timer:
     traceback: str | None = None
     snoozes: int = 0
     next_attempt: datetime | None = field(default=None, eq=False)
+    concurrency_key: str | None = None
 
 
 def as_timer(name: str, record: Record) -> Timer:
@@ -95,6 +109,7 @@ def as_timer(name: str, record: Record) -> Timer:
         record.traceback,
         record.snoozes,
         None if record.failed else timetable.for_display(record.start),
+        record.concurrency_key,
     )
 
 
@@ -107,6 +122,7 @@ def make_record(
     zone: str | ZoneInfo,
     missed: Literal["all", "last"],
     data: Any,
+    concurrency_key: str | None = None,
 ) -> Record:
     """Build a new timer's record, or raise ValueError or TypeError.  ``now`` is in seconds."""
     if [after is None, at is None, cron is None, every is None].count(False) != 1:
@@ -123,4 +139,5 @@ def make_record(
         timetable = make_timetable(cron, every, zone, int(now * 1000))
         due = timetable.after(int(now * 1000))
     encoded = _NO_DATA if data is None else msgspec.Raw(encode_data(data))
-    return Record(os.urandom(12).hex(), due, due, timetable, missed, encoded)
+    key = check_concurrency_key(concurrency_key)
+    return Record(os.urandom(12).hex(), due, due, timetable, missed, encoded, concurrency_key=key)

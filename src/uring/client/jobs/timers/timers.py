@@ -6,7 +6,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
 from zoneinfo import ZoneInfo
 
 from uring.client.argument_checks import (
@@ -34,6 +34,7 @@ from uring.client.jobs.timers.changes import (
     name_unconfirmed,
 )
 from uring.client.jobs.timers.history import read_history, store_keep
+from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.records import (
     Replace,
     Timer,
@@ -44,14 +45,16 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.key_calls import KeyCalls
+from uring.client.rate_limits.rate_limit import RateLimit
 from uring.errors import UringError
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-CONCURRENCY_MAX = 1000
 CHECKS_PER_TURN = 1000
+T = TypeVar("T")
+MaybeAwaitable: TypeAlias = T | Awaitable[T]
 
 
 class Timers(Service):
@@ -85,6 +88,7 @@ class Timers(Service):
         missed: Literal["all", "last"] = "last",
         data: Any = None,
         replace: Replace = True,
+        concurrency_key: str | None = None,
     ) -> Timer:
         """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
@@ -103,8 +107,11 @@ class Timers(Service):
         :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
             a timer that is waiting, also for a retry, is returned unchanged, but one that is
             running or has failed for good is replaced.  A run then always starts after this call.
+        :param concurrency_key: A string of up to 200 bytes that groups timers, such as those of one
+            tenant.  Keys take turns, and ``per_key`` of :meth:`run` limits the runs of each.
         """
-        record = make_record(job_time(self._context), after, at, cron, every, zone, missed, data)
+        now = job_time(self._context)
+        record = make_record(now, after, at, cron, every, zone, missed, data, concurrency_key)
         change = TimerChange(_check_name(name), record, check_replace(replace))
         return as_timer(name, (await self._change(change)).stored or record)
 
@@ -217,6 +224,8 @@ class Timers(Service):
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
+        per_key: int | None = None,
+        rate_limit: RateLimit | Callable[[Any], MaybeAwaitable[RateLimit | None]] | None = None,
     ) -> None:
         """Call ``job(run)`` for each due timer that this process claims.
 
@@ -234,9 +243,15 @@ class Timers(Service):
         :param backoff: The initial and maximum delay between retries, in seconds, such as ``(5,
             3600)``.  You can also pass a function that takes the number of failures and returns the
             delay.
+        :param per_key: The maximum number of runs with the same ``concurrency_key`` at a time, in
+            all workers together.
+        :param rate_limit: A :class:`RateLimit` that must grant a call before each attempt.  You can
+            also pass a function that takes the timer's ``concurrency_key``, which may be None, and
+            returns a rate limit or None.  It is called again every few seconds while timers wait.
         """
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
-        await self._run(partial(self._begin, job, concurrency, options))
+        limits = Limits.check(self._runtime, concurrency, per_key, rate_limit)
+        await self._run(partial(self._begin, job, limits, options))
 
     def start(
         self,
@@ -248,13 +263,16 @@ class Timers(Service):
         time_limit: float | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
+        per_key: int | None = None,
+        rate_limit: RateLimit | Callable[[Any], MaybeAwaitable[RateLimit | None]] | None = None,
     ) -> None:
         """Like :meth:`run`, but return immediately and run the timers in the background.
 
         The timers run until you call :meth:`stop` or close the client.
         """
         options = Options.check(retries, max_attempts, time_limit, on_stuck, backoff)
-        self._begin(job, concurrency, options, None)
+        limits = Limits.check(self._runtime, concurrency, per_key, rate_limit)
+        self._begin(job, limits, options, None)
 
     def local_run(
         self,
@@ -264,6 +282,7 @@ class Timers(Service):
         token: int = 1,
         *,
         is_last_attempt: bool = True,
+        concurrency_key: str | None = None,
     ) -> Run:
         """Return a :class:`Run` that a unit test can pass to the job without a cluster.
 
@@ -272,7 +291,7 @@ class Timers(Service):
         True.
         """
         now, after = job_time(self._context), 0 if due is None else None
-        record = make_record(now, after, due, None, None, "UTC", "last", data)
+        record = make_record(now, after, due, None, None, "UTC", "last", data, concurrency_key)
         timer, key = as_timer(_check_name(name), record), self._keys.run + name
         token = check_number("token", token, 1)
         return Run(
@@ -287,19 +306,18 @@ class Timers(Service):
             name,
             timer.data,
             is_last_attempt,
+            timer.concurrency_key,
         )
 
     def _begin(
         self,
         function: Callable[[Run], Any],
-        concurrency: int,
+        limits: Limits,
         options: Options,
         waiter: Waiter | None,
     ) -> None:
-        check_number("concurrency", concurrency, 1, CONCURRENCY_MAX)
-
         def serve(job: Job) -> Awaitable[None]:
-            self._worker = TimerWorker(self._context, self.name, self._ttl, job, concurrency)
+            self._worker = TimerWorker(self._context, self.name, self._ttl, job, limits)
             return self._worker.serve(self._keep)
 
         self._start(function, options, serve, waiter)

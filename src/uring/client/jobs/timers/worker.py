@@ -25,6 +25,7 @@ from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.full_marker import FullMarker
 from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.history_cleanup import HistoryCleanup
+from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.orphans import OrphanRecovery
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import compare
@@ -50,12 +51,12 @@ class TimerWorker(JobSession):
     that were running.
     """
 
-    def __init__(self, context: Context, name: str, ttl: float, job: Job, concurrency: int) -> None:
+    def __init__(self, context: Context, name: str, ttl: float, job: Job, limits: Limits) -> None:
         keys = Keys(name)
         super().__init__(context, keys.worker, ttl, job.options.silent_for)
         self._layout = keys
         self._job = job
-        self._concurrency = concurrency
+        self._limits = limits
         self._process = process_name()
         self._numbers = count(1)
         self._queue = DueQueue(context, keys, self._note_news)
@@ -160,7 +161,7 @@ class TimerWorker(JobSession):
             return 0
         if not job.isolation.is_open(self.wake):
             return 0
-        return max(0, self._concurrency - self._shared.busy - max(0, job.stuck - STUCK_MAX))
+        return max(0, self._limits.concurrency - self._shared.busy - max(0, job.stuck - STUCK_MAX))
 
     def _until_next_turn(self) -> float:
         turn = self._queue.next_turn if self._free_slots() else None
@@ -225,7 +226,9 @@ class TimerWorker(JobSession):
                 self._note_news()
 
     def _value(self) -> str:
-        return WorkerInfo(self._process, self.clock.ahead).encode()
+        limits = self._limits
+        has_rate_limit = limits.rate_limit is not None
+        return WorkerInfo(self._process, self.clock.ahead, limits.per_key, has_rate_limit).encode()
 
     def _on_registered(self) -> None:
         assert self.lease is not None
