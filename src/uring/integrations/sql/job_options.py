@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 from uring.client.argument_checks import check_number
 from uring.client.jobs.backoff import Backoff
 from uring.client.jobs.retry_options import Options
-from uring.client.jobs.timers.timers import CONCURRENCY_MAX
+from uring.client.jobs.timers.limits import CONCURRENCY_MAX
 
 
 class _RetryOptions(TypedDict, total=False):
