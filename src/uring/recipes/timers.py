@@ -74,6 +74,8 @@ class WorkerInfo(Stored, frozen=True):
     """The seconds by which its clock is ahead of the cluster's, if that is too much."""
     per_key: int | None = None
     has_rate_limit: bool = False
+    runs_keyed: bool = False
+    """Whether it runs timers that have a concurrency key; workers before 0.6 do not."""
 
 
 class Record(Stored, frozen=True):

@@ -228,7 +228,9 @@ class TimerWorker(JobSession):
     def _value(self) -> str:
         limits = self._limits
         has_rate_limit = limits.rate_limit is not None
-        return WorkerInfo(self._process, self.clock.ahead, limits.per_key, has_rate_limit).encode()
+        return WorkerInfo(
+            self._process, self.clock.ahead, limits.per_key, has_rate_limit, runs_keyed=True
+        ).encode()
 
     def _on_registered(self) -> None:
         assert self.lease is not None
