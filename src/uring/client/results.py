@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from base64 import urlsafe_b64encode
 from typing import Any
 
 from attrs import define, field, frozen
@@ -44,6 +45,11 @@ class Page:
     items: tuple[Item, ...]
     revision: int
     cursor: str | None
+
+
+def cursor_after(key: str) -> str:
+    """Return the cursor of a page that ends with ``key``, which need not exist."""
+    return urlsafe_b64encode(key.encode(errors="surrogateescape")).decode().rstrip("=")
 
 
 @frozen

@@ -274,6 +274,11 @@ class Keys:
         keys = self.entry_keys(name, record.start, record.concurrency_key)
         return dict.fromkeys(keys, record.entry.encode())
 
+    def slot_key(self, claim: ClaimInfo) -> str | None:
+        """Return the slot that a claim has taken, or None for a timer without a concurrency key."""
+        key = claim.concurrency_key
+        return None if key is None else self.keyed.slot_key(key, claim.slot)
+
     def expiry_key(self, name: str, time: int) -> str:
         return f"{self.expiry}{time:0{TIME_DIGITS}}/{name}"
 

@@ -61,7 +61,7 @@ class Queue:
 
     # -- in the caller's task --------------------------------------------------------------------
 
-    async def acquire(self, call: Call, wait: float) -> None:
+    async def acquire(self, call: Call, wait: float) -> Slot:
         """Return at the time of a slot, or raise RateLimited if that is beyond ``wait`` seconds."""
         waiter = Waiter(call, wait, self._runtime.seconds(), Condition(self._runtime))
         self._waiters[waiter] = None
@@ -82,6 +82,7 @@ class Queue:
             raise
         waiter.slot = None
         self._leave(waiter)
+        return slot
 
     async def _until_due(self, waiter: Waiter) -> Slot:
         self._request_round()

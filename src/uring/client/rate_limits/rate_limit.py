@@ -18,6 +18,7 @@ from uring.client.argument_checks import (
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.rate_limits.errors import REFILL_SECONDS_MAX
 from uring.client.rate_limits.errors import RateLimited as RateLimited
+from uring.client.rate_limits.planning import Slot
 from uring.client.rate_limits.queue import Queue
 from uring.client.rate_limits.storage import Now, Storage
 from uring.errors import UringError
@@ -67,10 +68,26 @@ class RateLimit:
         if check_number("cost", cost, 1) > self._burst:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
         wait = check_timeout("wait", wait.total_seconds() if isinstance(wait, timedelta) else wait)
-        call = Call(cost, self._burst, self._interval)
         granted = granted_limits.get(set())  # now, while a blocking call is in the job's thread
-        await Queue.of(self._context, self.name).acquire(call, math.inf if wait is None else wait)
+        await self._acquire(cost, math.inf if wait is None else wait)
         granted.add(self.name)
+
+    async def _acquire(self, cost: int, wait: float) -> Slot:
+        call = Call(cost, self._burst, self._interval)
+        return await Queue.of(self._context, self.name).acquire(call, wait)
+
+    async def _refund(self, slot: Slot) -> None:
+        """Take back a call that was granted, but was not made."""
+
+        def refund(state: State, now: Now) -> tuple[State, None]:
+            return state.refund(now.wall, slot.call, slot.wall), None
+
+        await Storage.of(self._context).update(self.name, refund)
+
+    @property
+    def _identity(self) -> tuple[str, float, int]:
+        """Equal for objects that stand for the same limit at the same rate."""
+        return self.name, self._interval, self._burst
 
     async def pause(self, seconds: float | timedelta) -> None:
         """Make :meth:`acquire` wait in all processes for the next ``seconds``.

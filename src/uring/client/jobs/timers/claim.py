@@ -9,7 +9,7 @@ from typing import Any
 from uring.client.errors import InvalidValue
 from uring.client.jobs.execution import Execution, Progress
 from uring.client.jobs.run import Run
-from uring.client.jobs.timers.due_queue import Due, DueQueue
+from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Found, Step, all_hold
 from uring.client.jobs.timers.isolation_mark import mark_claim
 from uring.client.jobs.timers.release import OwnRelease
@@ -18,11 +18,12 @@ from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
 from uring.recipes.due_times import is_known_zone
+from uring.recipes.keyed_timers import SlotInfo
 from uring.recipes.timers import ClaimInfo
 
 
 class Claim(Step):
-    """Replaces the timer's entry in the index with a claim.  Creating it takes one of the slots."""
+    """Replaces the timer's entry in the index with a claim.  It takes a place in the worker."""
 
     def __init__(self, state: WorkerState, due: Due, info: ClaimInfo, lease: HeldLease) -> None:
         self.name = due.name
@@ -31,6 +32,7 @@ class Claim(Step):
         self._info = info
         self._lease = lease
         self._key = state.keys.run + due.name
+        self._slot_key = state.keys.slot_key(info)
         self._is_won = False
         self._execution: Execution | None = None
         state.busy += 1
@@ -49,13 +51,19 @@ class Claim(Step):
             self.characters = len(self._value)
             timer = keys.timer + self.name
             self.reads = (timer, keys.history + self.name) if state.keep else (timer,)
-            self.conditions = (
+            conditions = [
                 compare(due.key, "revision", due.revision),
-                compare(self._key, "revision", 0),
                 state.registration_check,  # nobody looks for the claims of a former worker
-            )
-            claim = put_op(self._key, self._value)
-            self.operations = (*map(get_op, self.reads), delete_op(due.key), claim)
+                compare(self._key, "revision", 0),
+            ]
+            operations = [*map(get_op, self.reads), *_delete_entries(state, due)]
+            operations.append(put_op(self._key, self._value))
+            if self._slot_key is not None:
+                slot = SlotInfo(self.name, self._info.lease).encode()
+                conditions.append(compare(self._slot_key, "revision", 0))
+                operations.append(put_op(self._slot_key, slot))
+            self.conditions = conditions
+            self.operations = operations
         return self._lease is state.session.lease
 
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
@@ -65,7 +73,7 @@ class Claim(Step):
 
     def on_conflict(self, found: Found) -> bool:
         state = self._state
-        is_still_due, _, registration_check = self.conditions
+        is_still_due, registration_check = self.conditions[:2]
         claim = found.get(self._key)
         if claim is not None and claim.value == self._value:  # the reply to the claim was lost
             history = found.get(state.keys.history + self.name)
@@ -74,16 +82,17 @@ class Claim(Step):
             if self._lease is state.session.lease:
                 state.session.lose_lease("the lease expired or was revoked")
         else:
-            state.queue.lose(self._due, self._info.started, state.session.clock.now_ms())
+            slot = found.get(self._slot_key or "")
+            state.selection.lose(self._due, slot, self._info.started)
             if claim is not None and all_hold([is_still_due], found):
-                state.exchange.add(_RedundantEntry(state.queue, self._due, claim))
+                state.exchange.add(_RedundantEntry(state, self._due, claim))
         return False
 
     def on_end(self) -> None:
         """Undo the preparations if the claim was not won.  Otherwise, its release does that."""
         if not self._is_won:
             state = self._state
-            state.queue.put_back(self._due)  # unless it was lost to another worker
+            state.selection.put_back(self._due)  # unless it was lost to another worker
             state.busy -= 1
             state.job.isolation.release(self._due.entry.crashes)
 
@@ -93,12 +102,13 @@ class Claim(Step):
         info = self._info
         lease = self._lease
         self._is_won = True
-        state.queue.forget(self._due)
+        state.selection.forget(self._due)
         release = OwnRelease(state, self._due, info, token, timer, history)
         record = release.record
         if (
             record is None
             or (record.id, record.start, record.failed) != (info.id, self._due.time, False)
+            or record.concurrency_key != info.concurrency_key
             or not is_known_zone(record.timetable.zone)
         ):
             release.queue()  # this corrects the index
@@ -115,6 +125,7 @@ class Claim(Step):
         )
         run.timer = self.name
         run.data = data
+        run.concurrency_key = info.concurrency_key
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
         execution = Execution(state.job, run, lease, progress, partial(release.queue_result, begun))
         execution.in_thread = state.threads.run
@@ -128,14 +139,14 @@ class Claim(Step):
 class _RedundantEntry(Step):
     """Deletes an index entry of a running timer, whose release will write the right one."""
 
-    def __init__(self, queue: DueQueue, due: Due, claim: Item) -> None:
+    def __init__(self, state: WorkerState, due: Due, claim: Item) -> None:
         self.name = due.name
         self.conditions = [
             compare(due.key, "revision", due.revision),
             compare(claim.key, "created", claim.created),
         ]
-        self.operations = [delete_op(due.key)]
-        self._queue = queue
+        self.operations = _delete_entries(state, due)
+        self._selection = state.selection
         self._due = due
 
     def plan(self) -> bool:
@@ -143,5 +154,11 @@ class _RedundantEntry(Step):
 
     def on_conflict(self, found: Found) -> bool:
         if all_hold(self.conditions[:1], found):  # the run has ended meanwhile
-            self._queue.restore(self._due)
+            self._selection.restore(self._due)
         return False
+
+
+def _delete_entries(state: WorkerState, due: Due) -> list[dict[str, Any]]:
+    if due.concurrency_key is None:
+        return [delete_op(due.key)]
+    return list(map(delete_op, state.keys.entry_keys(due.name, due.time, due.concurrency_key)))

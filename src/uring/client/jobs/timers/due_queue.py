@@ -1,4 +1,4 @@
-"""Tracks the timers that are due next, and decides the order in which a worker claims them."""
+"""Tracks the timers without a key that are due next, and decides the order of their claims."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from uring.errors import UringError
 from uring.recipes.due_times import is_known_zone
 from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.recipes.timers import Entry, Keys
-from uring.runtime.base import Condition
+from uring.runtime.base import Condition, Runtime
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""
 STAND_IN_MS = 100
-"""How long a stand-in waits for a worker that has a free slot to claim its own timer."""
+"""How long a stand-in waits for a worker that has a free place to claim its own timer."""
 STALLED_MS = 1000
 """A share in which nobody has claimed a due timer for this long is open to all workers."""
 STEP_BACK_MS_MAX = 2000
@@ -40,6 +40,36 @@ class Due(NamedTuple):
     time: int
     name: str
     entry: Entry
+    concurrency_key: str | None = None
+    slot: int = 0
+    """The slot that the worker has chosen for a timer with a key."""
+
+
+class ZoneCheck:
+    """Leaves the timers in time zones that this process does not know to other workers."""
+
+    def __init__(self, runtime: Runtime) -> None:
+        self._log = runtime.log
+        self._reported: set[str] = set()
+
+    def allows(self, entry: Entry) -> bool:
+        zone = entry.zone
+        if not zone or is_known_zone(zone):
+            return True
+        if zone not in self._reported:
+            self._reported.add(zone)
+            self._log.error(
+                "this worker leaves the timers in the time zone {zone!r} to other workers, "
+                "because it does not know the zone; upgrade the tzdata package and restart the "
+                "worker",
+                zone=zone,
+            )
+        return False
+
+
+def step_back_until(asked: int, now: int) -> int:
+    """Return until when a worker leaves other shares alone, after a conflict in one of them."""
+    return now + min(4 * (now - asked), STEP_BACK_MS_MAX)
 
 
 @define(eq=False)
@@ -49,7 +79,7 @@ class _Share:
     keys: list[str] = field(factory=list)
     """The sorted keys of the entries that this worker has not taken."""
     is_full: bool = False
-    """Whether its worker has no free slot."""
+    """Whether its worker has no free place."""
     moved_at: int | None = None
     """When another process last removed an entry; None if that has just happened."""
 
@@ -61,7 +91,9 @@ class DueQueue:
     worker prefers its own share of the timers.  ``on_news`` is called when timers are added.
     """
 
-    def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
+    def __init__(
+        self, context: Context, keys: Keys, zones: ZoneCheck, on_news: Callable[[], None]
+    ) -> None:
         self.next_turn: int | None = None
         """If :meth:`take` has returned None, the time at which it may return a timer."""
         self._context = context
@@ -72,7 +104,7 @@ class DueQueue:
         self._crashed: set[str] = set()
         """The known keys of timers that keep crashing.  These start one at a time, so they must
         not count towards the window, or they would hide the timers behind them."""
-        self._unknown_zones: set[str] = set()
+        self._zones = zones
         self._last: str | None = ""
         """All keys up to this one are known; None if all keys are."""
         self._cursor: str | None = None
@@ -88,14 +120,14 @@ class DueQueue:
         """Return the timer to claim next.  Pass it to :meth:`put_back` or :meth:`forget` later.
 
         This is the oldest due timer of the worker's own share and of the stalled ones.  If there is
-        none, the worker stands in for those before it, up to the first that has a free slot.
+        none, the worker stands in for those before it, up to the first that has a free place.
         """
         self.next_turn = None
         oldest = self._shares[self._rank].keys
         if not oldest or not self._has_come(self._known[oldest[0]].time, now):
             oldest = []
         spare: tuple[list[str], int] | None = None
-        closer = 0  # the workers with a free slot that are between a share's owner and this one
+        closer = 0  # the workers with a free place that are between a share's owner and this one
         for distance in range(1, len(self._shares)):
             share = self._shares[self._rank - distance]
             if share.keys:
@@ -132,13 +164,13 @@ class DueQueue:
         return time <= now
 
     def put_back(self, due: Due) -> None:
-        if self._is_known(due):
+        if self.has(due):
             keys = self._share_of(due.name).keys
             if (place := bisect(keys, due.key)) == 0 or keys[place - 1] != due.key:
                 keys.insert(place, due.key)
 
     def forget(self, due: Due) -> None:
-        if self._is_known(due):
+        if self.has(due):
             self._remove(due.key)
 
     def lose(self, due: Due, asked: int, now: int) -> None:
@@ -149,7 +181,7 @@ class DueQueue:
         """
         self.forget(due)
         if self._share_of(due.name) is not self._shares[self._rank] and now > self._stepped_back:
-            self._stepped_back = now + min(4 * (now - asked), STEP_BACK_MS_MAX)
+            self._stepped_back = step_back_until(asked, now)
 
     def restore(self, due: Due) -> None:
         """Undo :meth:`lose` for an entry that still exists."""
@@ -157,7 +189,7 @@ class DueQueue:
             self._insert(due)
 
     def share(self, rank: int, are_full: Sequence[bool]) -> None:
-        """Say which worker this is, and for each worker whether it has no free slot."""
+        """Say which worker this is, and for each worker whether it has no free place."""
         self._rank = rank
         if len(are_full) != len(self._shares):
             waiting = sorted(key for share in self._shares for key in share.keys)
@@ -173,7 +205,7 @@ class DueQueue:
             return self._shares[0]
         return self._shares[crc32(name.encode(errors="replace")) % len(self._shares)]
 
-    def _is_known(self, due: Due) -> bool:
+    def has(self, due: Due) -> bool:
         known = self._known.get(due.key)
         return known is not None and known.revision == due.revision
 
@@ -255,7 +287,7 @@ class DueQueue:
             if known.revision >= revision:
                 return
             self._remove(key)
-        if entry is None or (entry.zone and not self._knows_zone(entry.zone)):
+        if entry is None or not self._zones.allows(entry):
             return
         try:
             time, name = self._keys.parse_due(key)
@@ -268,19 +300,6 @@ class DueQueue:
         insort(self._share_of(due.name).keys, due.key)
         if due.entry.crashes >= SUSPECT_CRASHES:
             self._crashed.add(due.key)
-
-    def _knows_zone(self, zone: str) -> bool:
-        if is_known_zone(zone):
-            return True
-        if zone not in self._unknown_zones:
-            self._unknown_zones.add(zone)
-            self._runtime.log.error(
-                "this worker leaves the timers in the time zone {zone!r} to other workers, "
-                "because it does not know the zone; upgrade the tzdata package and restart the "
-                "worker",
-                zone=zone,
-            )
-        return False
 
     def _remove(self, key: str) -> None:
         if (due := self._known.pop(key, None)) is None:

@@ -1,4 +1,4 @@
-"""The key by which a worker tells the others that it has no free slot."""
+"""The key by which a worker tells the others that it has no free place."""
 
 from __future__ import annotations
 

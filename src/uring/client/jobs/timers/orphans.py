@@ -7,10 +7,12 @@ from typing import Any
 
 from uring.client.errors import InvalidValue
 from uring.client.jobs.results import Result
+from uring.client.jobs.timers.exchange import Step
 from uring.client.jobs.timers.release import Release
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
-from uring.client.transactions import compare
+from uring.client.transactions import compare, delete_op
+from uring.recipes.keyed_timers import SlotInfo
 from uring.recipes.retry_and_crash_rules import GIVEN_UP
 from uring.recipes.timers import ClaimInfo, Record
 from uring.runtime.base import Condition
@@ -42,24 +44,45 @@ class OrphanRecovery:
         async for item in session.calls.keys(self._state.keys.run):
             if (info := ClaimInfo.of(item)) is None:
                 continue
-            key = session.key_of(info.lease)
-            since = session.keys[key].created if key in session.keys else 0
-            # In a copy of the cluster, a later worker can have the lease of a claim.
-            if not 0 < since < item.created:
-                self._state.exchange.add(_Crash(self._state, item, info, key, since))
+            if (is_gone := self._absence_of_worker(info.lease, item)) is not None:
+                self._state.exchange.add(_Crash(self._state, item, info, is_gone))
+        async for item in session.calls.keys(self._state.keys.keyed.slot):
+            slot = SlotInfo.of(item)
+            if slot is not None and self._absence_of_worker(slot.lease, item) is not None:
+                self._state.exchange.add(_AbandonedSlot(self._state, item, slot))
+
+    def _absence_of_worker(self, lease: int, item: Item) -> dict[str, Any] | None:
+        """If the worker that has created ``item`` is gone, return a condition that says so."""
+        session = self._session
+        key = session.key_of(lease)
+        since = session.keys[key].created if key in session.keys else 0
+        # In a copy of the cluster, a later worker can have the same lease.
+        return None if 0 < since < item.created else compare(key, "created", since)
+
+
+class _AbandonedSlot(Step):
+    """Frees a slot whose claim is gone, as after a worker of 0.5 has recovered the run."""
+
+    def __init__(self, state: WorkerState, slot: Item, info: SlotInfo) -> None:
+        self.name = info.timer
+        self.conditions = [
+            compare(slot.key, "revision", slot.revision),
+            compare(state.keys.run + info.timer, "created", slot.created, "!="),
+        ]
+        self.operations = [delete_op(slot.key)]
+
+    def plan(self) -> bool:
+        return True
 
 
 class _Crash(Release):
     """The timer is unknown at first, and is learnt from the first conflict."""
 
     def __init__(
-        self, state: WorkerState, claim: Item, info: ClaimInfo, worker: str, since: int
+        self, state: WorkerState, claim: Item, info: ClaimInfo, is_gone: dict[str, Any]
     ) -> None:
         name = claim.key.removeprefix(state.keys.run)
-        is_orphan = [
-            compare(claim.key, "revision", claim.revision),
-            compare(worker, "created", since),
-        ]
+        is_orphan = [compare(claim.key, "revision", claim.revision), is_gone]
         super().__init__(state, name, info, is_orphan, None, None)
         self.reads = [state.keys.history + name]
 

@@ -33,8 +33,6 @@ class Release(Step):
     the timer was set again, the step is planned again with their current values.
     """
 
-    can_wait = True
-
     def __init__(
         self,
         state: WorkerState,
@@ -54,6 +52,7 @@ class Release(Step):
         self._timer = timer
         self._history = history
         self._has_space = True
+        self.can_wait = info.concurrency_key is None  # another timer may be waiting for its slot
 
     @abstractmethod
     def _transition(self, current: Record) -> Record | None:
@@ -65,6 +64,8 @@ class Release(Step):
         name = self.name
         self.conditions = [*self._is_own, _is_unchanged(keys.timer + name, self._timer)]
         changes: dict[str, str | None] = {keys.run + name: None}
+        if (slot := keys.slot_key(self._info)) is not None:
+            changes[slot] = None
         if self.record is None and self._timer is not None:  # a newer version may be able to run it
             state.log_error(name, "cannot run: this release cannot read its record")
             later = state.session.clock.now_ms() + RETRY_MS
@@ -148,7 +149,7 @@ class OwnRelease(Release):
         self.queue()
 
     def queue(self) -> None:
-        """Free the slot.  The worker's loop sends this step with its next transaction."""
+        """Free the place.  The worker's loop sends this step with its next transaction."""
         self._state.busy -= 1  # first, so that the next claim shares the transaction
         self._state.exchange.add(self)
 

@@ -9,8 +9,8 @@ from attrs import define, field
 from uring.client.jobs.job import Job
 from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.session import JobSession
-from uring.client.jobs.timers.due_queue import DueQueue
 from uring.client.jobs.timers.exchange import Exchange
+from uring.client.jobs.timers.selection import Selection
 from uring.recipes.timers import Keys
 from uring.runtime.thread_pool import ReusedThreads
 
@@ -25,7 +25,7 @@ class WorkerState:
     keys: Keys
     job: Job
     session: JobSession
-    queue: DueQueue
+    selection: Selection
     exchange: Exchange
     threads: ReusedThreads
     keep: int | None = None

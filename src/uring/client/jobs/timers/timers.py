@@ -47,6 +47,7 @@ from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.key_calls import KeyCalls
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.errors import UringError
+from uring.recipes.keyed_timers import PERIOD_MS
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
@@ -327,10 +328,18 @@ class Timers(Service):
         return f"the timers {self.name!r}"
 
     async def _is_idle(self, calls: KeyCalls) -> bool:
-        index = await calls.page(self._keys.due, None, 1)
-        running = await calls.page(self._keys.run, None, 1, index.revision)
-        later = self._keys.due_before(now_ms(self._context) + 1)
-        return not running.items and all(each.key > later for each in index.items)
+        keys = self._keys
+        now = now_ms(self._context)
+        index = await calls.page(keys.due, None, 1)
+        running = await calls.page(keys.run, None, 1, index.revision)
+        if running.items or any(each.key < keys.due_before(now + 1) for each in index.items):
+            return False
+        async for item in calls.keys(keys.keyed.by_time, revision=index.revision):
+            if item.key > keys.keyed.period_of(now + PERIOD_MS):
+                break
+            if keys.keyed.parse_entry(item.key).time <= now:
+                return False
+        return True
 
     def _wake(self) -> None:
         if self._worker is not None:

@@ -2,7 +2,7 @@
 
 To follow a timer, read the loop below, and then these files in turn:
 
-1. ``due_queue.py`` chooses the timer.
+1. ``selection.py`` chooses the timer.
 2. ``exchange.py`` sends all pending steps, claims and releases alike, in one transaction.
 3. ``claim.py`` starts the job once the claim has succeeded.
 4. ``../execution.py`` calls the job, and decides its result.
@@ -20,13 +20,14 @@ from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.claim import Claim
-from uring.client.jobs.timers.due_queue import Due, DueQueue
+from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.full_marker import FullMarker
 from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.history_cleanup import HistoryCleanup
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.orphans import OrphanRecovery
+from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
@@ -59,11 +60,11 @@ class TimerWorker(JobSession):
         self._limits = limits
         self._process = process_name()
         self._numbers = count(1)
-        self._queue = DueQueue(context, keys, self._note_news)
         self._exchange = Exchange(self, self._note_news)
         threads = ReusedThreads(self.runtime._run_in_thread)
+        self._selection = Selection(context, self, name, limits, threads.run, self._note_news)
         self._shared = WorkerState(
-            context, name, keys, job, self, self._queue, self._exchange, threads
+            context, name, keys, job, self, self._selection, self._exchange, threads
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)
@@ -82,7 +83,7 @@ class TimerWorker(JobSession):
             self._follow(FollowedKeys(self._context, self._layout.worker)),
             self._follow_options(keep),
             self._follow_full_workers(),
-            self._queue.follow(),
+            *self._selection.tasks(),
             self._orphans.run(),
             self._cleanup.run(),
             self._run_loop(),
@@ -105,8 +106,9 @@ class TimerWorker(JobSession):
 
     def wake(self) -> None:
         for due in self._suspects:
-            self._queue.put_back(due)
+            self._selection.put_back(due)
         self._suspects.clear()
+        self._selection.wake()
         self._note_news()
 
     def _note_news(self) -> None:
@@ -130,7 +132,7 @@ class TimerWorker(JobSession):
                 # Only results are pending, and the next claim may share their transaction.
                 await self._news.until(lambda: self._has_news, min(hold, self._until_next_turn()))
             else:
-                is_full = not self._free_slots()
+                is_full = not self._free_places()
                 await self._exchange.send()
                 self._give_up_if_overdue()
                 if claims:
@@ -139,22 +141,32 @@ class TimerWorker(JobSession):
                     await self._linger(claims)
 
     def _claim_due_timers(self) -> list[Claim]:
-        """Add a claim to the exchange for each free slot, as long as timers are due."""
+        """Add a claim to the exchange for each free place, as long as timers are due."""
         claims: list[Claim] = []
         lease = self.lease
-        free = self._free_slots()
+        free = self._free_places()
         now = self.clock.now_ms()
-        while lease is not None and len(claims) < free and (due := self._queue.take(now)):
+        while lease is not None and len(claims) < free:
+            if (due := self._selection.take(now, free - len(claims))) is None:
+                break
             if not self._job.isolation.acquire(due.entry.crashes, self.wake):
                 self._suspects.append(due)
                 continue
-            number = next(self._numbers)
-            info = ClaimInfo(due.entry.id, lease.id, self._process, now, number, merges=True)
+            info = ClaimInfo(
+                due.entry.id,
+                lease.id,
+                self._process,
+                now,
+                next(self._numbers),
+                merges=True,
+                concurrency_key=due.concurrency_key,
+                slot=due.slot,
+            )
             claims.append(Claim(self._shared, due, info, lease))
             self._exchange.add(claims[-1])
         return claims
 
-    def _free_slots(self) -> int:
+    def _free_places(self) -> int:
         job = self._job
         is_ready = self.registered_at and self._shared.keep is not None
         if not is_ready or job.is_stopping or job.stalls.is_paused:
@@ -164,7 +176,7 @@ class TimerWorker(JobSession):
         return max(0, self._limits.concurrency - self._shared.busy - max(0, job.stuck - STUCK_MAX))
 
     def _until_next_turn(self) -> float:
-        turn = self._queue.next_turn if self._free_slots() else None
+        turn = self._selection.next_turn if self._free_places() else None
         if turn is None:
             return LOOK_SECONDS
         return min(max((turn - self.clock.now_ms()) / 1000, 0.001), LOOK_SECONDS)
@@ -195,7 +207,9 @@ class TimerWorker(JobSession):
         """Let the other workers take this worker's share of the timers without waiting."""
         marker = self._full_marker
         is_busy = self._shared.busy > 0 or self._job.stuck > 0 or self._job.stalls.is_paused
-        marker.is_wanted = is_busy and len(self.keys) > 1 and not self._free_slots()
+        # With a rate limit, the marker also tells late timers from limited ones.
+        has_readers = len(self.keys) > 1 or self._limits.rate_limit is not None
+        marker.is_wanted = is_busy and has_readers and not self._free_places()
         if marker not in self._exchange.pending and marker.plan():
             self._exchange.add(marker)
 
@@ -210,7 +224,7 @@ class TimerWorker(JobSession):
             full = {
                 key.replace(self._layout.full, self._layout.worker, 1) for key in self._full_workers
             }
-            self._queue.share(workers.index(self.key), [each in full for each in workers])
+            self._selection.share(workers.index(self.key), [each in full for each in workers])
         self._note_news()
 
     # -- the session -----------------------------------------------------------------------------

@@ -1,0 +1,343 @@
+"""Follows the indexes of keyed timers, and keeps a Backlog for each key that has work.
+
+A scan of the index by time finds the keys whose timers are due soon, and a watch reports all later
+changes.  Timers in the distant future take no memory.  Of a large backlog, only the first timers
+are kept: the scan skips the rest, which is read from the index by key as the backlog shrinks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, NamedTuple
+
+from uring.client.errors import RETRY_SECONDS, InvalidValue
+from uring.client.jobs.lifecycle import LOOK_SECONDS
+from uring.client.jobs.session import JobSession
+from uring.client.jobs.timers.backlog import Backlog
+from uring.client.jobs.timers.due_queue import Due, ZoneCheck
+from uring.client.results import Item, Page, cursor_after
+from uring.client.values import Value, from_json, key_from_json
+from uring.client.watches.watch import Change, watch
+from uring.errors import UringError
+from uring.recipes.due_times import TIME_MAX
+from uring.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
+from uring.recipes.timers import Entry
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+SCAN_PAGE = 500
+KEY_PAGE = 32
+"""How many timers of one key are read at a time.  A worker caches up to twice as many."""
+READS_MAX = 16
+"""How many keys are read concurrently."""
+LOOKAHEAD_MS = 2000
+"""How long before its start a period is scanned."""
+
+
+class _Event(NamedTuple):
+    """The latest change of an entry.  ``value`` is None for a deletion."""
+
+    position: Position
+    value: Value | None
+    revision: int
+
+
+class Backlogs:
+    """``on_change`` is called for a changed backlog, and with True if another worker has started
+    one of its timers.  ``on_news`` is called once the changes of a transaction or read are applied.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        session: JobSession,
+        index: KeyedIndex,
+        zones: ZoneCheck,
+        on_change: Callable[[Backlog, bool], None],
+        on_news: Callable[[], None],
+    ) -> None:
+        self.by_key: dict[str, Backlog] = {}
+        self.is_behind = True
+        """Whether the scan may still find keys with due timers."""
+        self._context = context
+        self._runtime = context.runtime
+        self._session = session
+        self._index = index
+        self._zones = zones
+        self._on_change = on_change
+        self._on_news = on_news
+        self._revision = 0
+        self._horizon = 0
+        """The start of the first period whose timers are too far away to be kept."""
+        self._scanned = 0
+        """The start of the first period that has timers which the scan has not seen."""
+        self._cursor: str | None = None
+        self._touched: dict[Backlog, bool] = {}
+        self._unread: dict[Backlog, None] = {}
+        self._during_read: dict[str, _Event] | None = None
+        self._changed = Condition(self._runtime)
+
+    def first_of(self, backlog: Backlog) -> Due | None:
+        """Return the key's next timer, or None if it has none, or may have an earlier one."""
+        due = backlog.first
+        return due if due is not None and due.time < self._complete_until(backlog) else None
+
+    def _complete_until(self, backlog: Backlog) -> int:
+        return max(self._scanned, backlog.complete_until)
+
+    def correct(self, due: Due, slot: Item | None) -> None:
+        """Catch up after a lost claim, because the watch is lagging behind."""
+        backlog = self.by_key.get(str(due.concurrency_key))
+        if backlog is None or not backlog.has(due):
+            return
+        if slot is not None and slot.revision > self._revision:
+            backlog.slots.add(due.slot)
+        backlog.remove(due.key)
+        backlog.keep_until("")
+        self.review(backlog)
+
+    def review(self, backlog: Backlog, has_started: bool = False) -> None:
+        """Read more of a changed backlog if necessary, or forget it if it is idle."""
+        if backlog.is_idle and not self.is_behind:
+            self.by_key.pop(backlog.key, None)
+        self._on_change(backlog, has_started)
+        if self._needs_read(backlog):
+            self._unread[backlog] = None
+            self._runtime.call_soon(self.wake)
+
+    def wake(self) -> None:
+        self._changed.notify()
+
+    def _needs_read(self, backlog: Backlog) -> bool:
+        if backlog.last is not None and backlog.has_fewer_than(KEY_PAGE // 2):
+            return True
+        return backlog.first is not None and self.first_of(backlog) is None
+
+    def _touch(self, key: str) -> Backlog:
+        backlog = self.by_key.get(key)
+        if backlog is None:
+            backlog = Backlog(key)
+            self.by_key[key] = backlog
+        self._touched.setdefault(backlog, False)
+        return backlog
+
+    def _publish(self) -> None:
+        touched = self._touched
+        self._touched = {}
+        for backlog, has_started in touched.items():
+            self.review(backlog, has_started)
+        self._on_news()
+
+    # -- the watch -------------------------------------------------------------------------------
+
+    async def follow(self) -> None:
+        """Keep the backlogs up to date until cancelled, or until a node rejects the watch."""
+        while True:
+            while not await self._session.tried(self._start_over()):
+                pass
+            reading = self._runtime.spawn(self._keep_reading())
+            try:
+                await self._watch()
+            finally:
+                reading.cancel()
+
+    async def _start_over(self) -> None:
+        forgotten = list(self.by_key.values())
+        self.by_key.clear()
+        self._touched.clear()
+        self._unread.clear()
+        self._scanned = 0
+        self._cursor = None
+        self.is_behind = True
+        for backlog in forgotten:
+            self._on_change(Backlog(backlog.key), False)
+        calls = self._context.calls
+        page = await calls.page(self._index.slot, None, 1000)
+        self._revision = page.revision
+        while True:
+            for item in page.items:
+                self._change_slot(item.key, is_taken=True)
+            if page.cursor is None:
+                break
+            page = await calls.page(self._index.slot, page.cursor, 1000)
+        self._touched.clear()  # these runs have started before this worker's first round
+
+    async def _watch(self) -> None:
+        transaction: list[Change] = []
+        async with watch(self._context, "kv", self._index.prefix, self._revision + 1) as changes:
+            async for news in changes:
+                if not isinstance(news, Change):
+                    return  # the history is gone, and a snapshot would have all timers
+                transaction.append(news)
+                if changes.next != news.revision:
+                    self._apply(transaction, news.revision)
+                    transaction = []
+
+    def _apply(self, transaction: Sequence[Change], revision: int) -> None:
+        """Apply the slots first, which tell this worker's claims from those of others."""
+        self._revision = revision
+        self._move_horizon()
+        entries: dict[str, Value | None] = {}
+        for change in transaction:
+            ((kind, body),) = change.event.items()
+            if kind not in ("Put", "Cas", "Delete"):
+                continue
+            key = key_from_json(body["key"])
+            if key.startswith(self._index.slot):
+                self._change_slot(key, is_taken=kind != "Delete")
+            else:
+                entries[key] = None if kind == "Delete" else from_json(body["new"])
+        scanned = self._scanned
+        for key, value in entries.items():
+            if position := self._parse(key):
+                event = _Event(position, value, revision)
+                if self._during_read is not None:
+                    self._during_read[key] = event
+                self._change_entry(key, event)
+        self._publish()
+        if self._scanned < scanned:
+            self.wake()
+
+    def _change_slot(self, key: str, is_taken: bool) -> None:
+        with suppress(InvalidValue):  # somebody has stored something else
+            concurrency_key, number = self._index.parse_slot(key)
+            backlog = self._touch(concurrency_key)
+            if is_taken:
+                backlog.slots.add(number)
+                self._touched[backlog] |= number not in backlog.taken.values()
+            else:
+                backlog.slots.discard(number)
+
+    def _parse(self, key: str) -> Position | None:
+        try:
+            return self._index.parse_entry(key)
+        except InvalidValue:
+            return None
+
+    def _change_entry(self, key: str, event: _Event) -> None:
+        concurrency_key, time, name = event.position
+        backlog = self.by_key.get(concurrency_key)
+        known = backlog.known.get(key) if backlog else None
+        if known is not None:
+            if known.revision >= event.revision:  # a read was ahead of the watch
+                return
+            self._touch(concurrency_key).remove(key)
+        if event.value is None:
+            return
+        if time >= self._horizon:
+            self._scanned = min(self._scanned, time - time % PERIOD_MS)
+        elif backlog is None or backlog.last is None or key <= backlog.last:
+            entry = Entry.decode(event.value)
+            if entry is not None and self._zones.allows(entry):
+                backlog = self._touch(concurrency_key)
+                backlog.add(Due(key, event.revision, time, name, entry, concurrency_key))
+                backlog.shrink(KEY_PAGE)
+
+    # -- the reads -------------------------------------------------------------------------------
+
+    def _move_horizon(self) -> int:
+        """Return the current time."""
+        now = self._session.clock.now_ms()
+        soon = now + LOOKAHEAD_MS
+        self._horizon = max(self._horizon, soon - soon % PERIOD_MS + PERIOD_MS)
+        return now
+
+    async def _keep_reading(self) -> None:
+        while True:
+            now = self._move_horizon()
+            self._set_behind(self._scanned <= now)
+            if self._scanned < self._horizon or self._unread:
+                try:
+                    await self._read()
+                except UringError:  # if it is refused, so is the watch, which reports that
+                    await self._runtime.sleep(RETRY_SECONDS)
+            else:
+                delay = (self._scanned - LOOKAHEAD_MS - now) / 1000
+                await self._changed.wait(min(delay, LOOK_SECONDS))
+
+    def _set_behind(self, is_behind: bool) -> None:
+        if is_behind != self.is_behind:
+            self.is_behind = is_behind
+            self._touched = dict.fromkeys(self.by_key.values(), False)
+            self._publish()
+
+    async def _read(self) -> None:
+        """Read the next page of the scan and of some keys, and then repeat the watch's changes."""
+        backlogs = list(islice(self._unread, READS_MAX))
+        for backlog in backlogs:
+            del self._unread[backlog]
+        reads = [self._read_key(each) for each in backlogs if self._needs_read(each)]
+        if self._scanned < self._horizon:
+            reads.append(self._read_by_time())
+        events: dict[str, _Event] = {}
+        self._during_read = events
+        tasks = [self._runtime.start(each) for each in reads]
+        try:
+            add_pages = [await task.join() for task in tasks]
+        except UringError:
+            self._unread |= dict.fromkeys(backlogs)
+            raise
+        finally:
+            if self._during_read is events:
+                self._during_read = None
+            for task in tasks:
+                task.cancel()
+        for add_page in add_pages:
+            add_page()
+        for key, event in events.items():
+            self._change_entry(key, event)
+        self._publish()
+
+    async def _read_key(self, backlog: Backlog) -> Callable[[], None]:
+        last = backlog.last
+        cursor = None
+        if last and last < self._index.due_before(backlog.key, self._complete_until(backlog)):
+            cursor = cursor_after(last)
+        page = await self._context.calls.page(self._index.due_of(backlog.key), cursor, KEY_PAGE)
+        return partial(self._add_key_page, backlog, last, page)
+
+    def _add_key_page(self, backlog: Backlog, last: str | None, page: Page) -> None:
+        if self.by_key.get(backlog.key) is not backlog:
+            return
+        self._touch(backlog.key)
+        if backlog.last != last:  # the page does not continue what is known now
+            return
+        end = self._index.due_before(backlog.key, self._horizon)
+        if page.cursor and page.items[-1].key < end:
+            backlog.keep_until(page.items[-1].key)
+        else:
+            backlog.last = None
+        backlog.complete_until = self._horizon
+        for item in page.items:
+            if position := self._parse(item.key):
+                self._change_entry(item.key, _Event(position, item.value, item.revision))
+
+    async def _read_by_time(self) -> Callable[[], None]:
+        index = self._index
+        cursor = self._cursor or cursor_after(index.period_of(self._scanned))
+        page = await self._context.calls.page(index.by_time, cursor, SCAN_PAGE)
+        return partial(self._add_scan_page, page)
+
+    def _add_scan_page(self, page: Page) -> None:
+        self._cursor = page.cursor
+        position = None
+        for item in page.items:
+            if (position := self._parse(item.key)) is None:
+                continue
+            self._scanned = position.time - position.time % PERIOD_MS
+            if position.time >= self._horizon:
+                self._cursor = None
+                return
+            key = self._index.due_key(position)
+            self._change_entry(key, _Event(position, item.value, item.revision))
+            backlog = self._touch(position.concurrency_key)
+            backlog.complete_until = max(backlog.complete_until, position.time + 1)
+        if page.cursor is None:
+            self._scanned = TIME_MAX + PERIOD_MS
+        elif position is not None and backlog.last is not None and key > backlog.last:
+            self._cursor = cursor_after(self._index.group_end(position))

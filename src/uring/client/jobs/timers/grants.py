@@ -1,0 +1,290 @@
+"""Obtains a grant from its rate limit for each timer, before the timer is claimed.
+
+A timer first asks for a grant that is available immediately, and keeps a place in the worker for
+that one round trip.  If it is refused, it gives the place up and joins the line of its limit.  Only
+the first timers of a line wait in the rate limit itself, so that a worker never reserves more
+grants than it can use.  A grant that is not used in time is refunded.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, deque
+from collections.abc import Awaitable, Callable, Hashable
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from attrs import define, field
+
+from uring.batching import batched
+from uring.client.errors import RETRY_SECONDS
+from uring.client.jobs.timers.due_queue import Due
+from uring.client.jobs.timers.limit_lookup import LimitLookup, LookupFailed
+from uring.client.jobs.timers.limits import CONCURRENCY_MAX
+from uring.client.problems import LapsingProblem
+from uring.client.rate_limits.planning import Slot
+from uring.client.rate_limits.queue import LATE_SECONDS
+from uring.client.rate_limits.rate_limit import RateLimit, RateLimited
+from uring.errors import UringError
+from uring.runtime.base import Condition, Task
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+REVIEW_SECONDS = 2.0
+"""How often the limits of waiting timers are looked up again."""
+LOOKUPS_MAX = 8
+"""How many of these lookups run concurrently."""
+AHEAD_SECONDS = 0.1
+"""A line asks for the grants of this many seconds at a time, to hide the round trips."""
+OUTAGE_SECONDS = 5.0
+"""For how long a rate limit may be unreachable before that is reported."""
+
+
+class Source(Protocol):
+    """The part of :class:`~uring.client.jobs.timers.selection.Selection` that is used here."""
+
+    on_news: Callable[[], None]
+
+    def put_back(self, due: Due) -> None: ...
+    def renew(self, due: Due) -> Due | None: ...
+    def refresh(self, key: str | None) -> None: ...
+
+
+class _Grant(NamedTuple):
+    limit: RateLimit
+    slot: Slot
+    expires: float
+
+
+@define(eq=False)
+class _Line:
+    """The timers that a limit has refused, in order of arrival."""
+
+    limit: RateLimit
+    timers: deque[Due] = field(factory=deque)
+    waiters: dict[Task[None], None] = field(factory=dict)
+
+
+class Grants:
+    def __init__(self, context: Context, title: str, lookup: LimitLookup, source: Source) -> None:
+        self.places = 0
+        """The number of the worker's places that are kept for timers that are asking."""
+        self._runtime = context.runtime
+        self._lookup = lookup
+        self._source = source
+        self._held: Counter[str | None] = Counter()
+        """For each key, the number of timers that were passed to :meth:`request`."""
+        self._lines: dict[Hashable, _Line] = {}
+        self._changed_lines: dict[_Line, None] = {}
+        self._ready: deque[tuple[Due, _Grant | None]] = deque()
+        self._tasks: dict[Task[None], None] = {}
+        self._outage = LapsingProblem(context, f"the rate limit of {title}", OUTAGE_SECONDS)
+        self._has_work = Condition(self._runtime)
+
+    # -- for the worker's loop -------------------------------------------------------------------
+
+    def is_needed(self, key: str | None) -> bool:
+        """Return False if ``key`` is known to have no rate limit."""
+        return key not in self._lookup.cached or self._lookup.cached[key] is not None
+
+    def is_blocked(self, key: str | None) -> bool:
+        """Return whether enough timers of ``key`` are waiting for grants already."""
+        if key not in self._held:
+            return False
+        limit = self._lookup.cached.get(key)
+        return limit is None or self._held[key] >= _depth(limit)
+
+    def request(self, due: Due) -> None:
+        """Keep the timer until :meth:`take` returns it, or until it is put back."""
+        self._held[due.concurrency_key] += 1
+        self._source.refresh(due.concurrency_key)
+        self._ask(due, None)
+        self._has_work.notify()
+
+    def take(self, free: int) -> Due | None:
+        """Return a timer that has its grant.  ``free`` is the number of the worker's places."""
+        while self._ready and self.places < free:
+            held, grant = self._ready.popleft()
+            if grant is not None and self._runtime.seconds() > grant.expires:
+                self._ask(held, grant)
+                continue
+            due = self._source.renew(held)
+            self._release(held)
+            if due is not None:
+                return due
+            if grant is not None:
+                self._pass_on(grant)
+        while self._changed_lines and self.places < free:
+            line, _ = self._changed_lines.popitem()
+            wanted = min(len(line.timers), _depth(line.limit), free - self.places)
+            for _ in range(wanted - len(line.waiters)):
+                waiter = self._start(self._wait_in_line(line), partial(self._leave_line, line))
+                line.waiters[waiter] = None
+        return None
+
+    def _release(self, due: Due) -> None:
+        key = due.concurrency_key
+        self._held[key] -= 1
+        if not self._held[key]:
+            del self._held[key]
+        self._source.refresh(key)
+
+    def _put_back(self, due: Due) -> None:
+        self._source.put_back(due)
+        self._release(due)
+
+    def _start(
+        self, work: Awaitable[None], on_end: Callable[[Task[None]], object] = lambda task: None
+    ) -> Task[None]:
+        """Run ``work`` until the worker stops, and wake the worker's loop when it has ended."""
+
+        def ended() -> None:
+            del self._tasks[task]
+            if task.error is not None and not task.is_cancelled:
+                self._runtime.log_error("a client task failed", task.error)
+            on_end(task)
+            self._source.on_news()
+
+        # In Twisted, the work may end before ``start`` returns.
+        task = self._runtime.start(work, partial(self._runtime.call_soon, ended))
+        self._tasks[task] = None
+        return task
+
+    # -- asking for an immediate grant -----------------------------------------------------------
+
+    def _ask(self, due: Due, expired: _Grant | None) -> None:
+        self.places += 1
+        self._start(self._ask_or_pause(due, expired), self._free_place)
+
+    def _free_place(self, task: Task[None]) -> None:
+        self.places -= 1
+
+    async def _ask_or_pause(self, due: Due, expired: _Grant | None) -> None:
+        try:
+            await self._ask_now(due, expired)
+        except LookupFailed:
+            self._start(self._put_back_later(due, REVIEW_SECONDS))
+        except UringError as error:
+            self._outage.report(f"cannot be used: {error}")
+            self._start(self._put_back_later(due, RETRY_SECONDS))
+
+    async def _put_back_later(self, due: Due, seconds: float) -> None:
+        await self._runtime.sleep(seconds)
+        self._put_back(due)
+
+    async def _ask_now(self, due: Due, expired: _Grant | None) -> None:
+        """After an expired grant, skip the line, or a busy worker would never use a grant."""
+        if expired is not None:
+            await _refund(expired)
+        key = due.concurrency_key
+        if key not in self._lookup.cached:
+            await self._lookup.load(key)
+            self._source.refresh(key)
+        limit = self._lookup.cached[key]
+        if limit is None:
+            self._ready.append((due, None))
+            return
+        if expired is not None or limit._identity not in self._lines:
+            with suppress(RateLimited):
+                self._ready.append((due, await self._acquire(limit, 0)))
+                return
+        line = self._lines.setdefault(limit._identity, _Line(limit))
+        line.timers.append(due)
+        self._changed_lines[line] = None
+
+    async def _acquire(self, limit: RateLimit, wait: float) -> _Grant:
+        slot = await limit._acquire(1, wait)
+        self._outage.resolve()
+        return _Grant(limit, slot, self._runtime.seconds() + LATE_SECONDS)
+
+    # -- waiting in line -------------------------------------------------------------------------
+
+    async def _wait_in_line(self, line: _Line) -> None:
+        try:
+            self._pass_on(await self._acquire(line.limit, math.inf))
+        except UringError as error:
+            self._outage.report(f"cannot be used: {error}")
+            await self._runtime.sleep(RETRY_SECONDS)
+
+    def _leave_line(self, line: _Line, waiter: Task[None]) -> None:
+        del line.waiters[waiter]
+        if line.timers:
+            self._changed_lines[line] = None
+
+    def _pass_on(self, grant: _Grant) -> None:
+        """Give a grant to the first timer in its line, or refund it."""
+        line = self._lines.get(grant.limit._identity)
+        if line is None:
+            self._start(_refund(grant))
+            return
+        self._ready.append((line.timers.popleft(), grant))
+        if not line.timers:
+            del self._lines[grant.limit._identity]
+
+    # -- the regular review ----------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Notice changed limits, and timers that are gone, until cancelled."""
+        try:
+            while True:
+                await self._has_work.until(lambda: self._held or self._lookup.cached)
+                await self._runtime.sleep(REVIEW_SECONDS)
+                self._drop_expired_grants()
+                await self._look_up_limits()
+                for line in list(self._lines.values()):
+                    self._review(line)
+                self._source.on_news()
+        except self._runtime.Cancelled:
+            for task in list(self._tasks):
+                task.cancel()
+            self._outage.resolve()
+            self._lookup.close()
+            raise
+
+    def _drop_expired_grants(self) -> None:
+        """A worker that stays full must not keep other workers from using them."""
+        now = self._runtime.seconds()
+        for _ in range(len(self._ready)):
+            due, grant = self._ready.popleft()
+            if grant is not None and now <= grant.expires:
+                self._ready.append((due, grant))
+                continue
+            self._put_back(due)
+            if grant is not None:
+                self._start(_refund(grant))
+
+    async def _look_up_limits(self) -> None:
+        lookup = self._lookup
+        waiting = {due.concurrency_key: None for it in self._lines.values() for due in it.timers}
+        lookup.cached = {key: limit for key, limit in lookup.cached.items() if key in waiting}
+        for keys in batched(list(waiting), LOOKUPS_MAX):
+            tasks = [self._runtime.start(lookup.load(key)) for key in keys]
+            for task in tasks:  # one that hangs must not hold up the other keys for good
+                await task.wait(REVIEW_SECONDS)
+
+    def _review(self, line: _Line) -> None:
+        identity = line.limit._identity
+        for _ in range(len(line.timers)):
+            held = line.timers.popleft()
+            limit = self._lookup.cached.get(held.concurrency_key, line.limit)
+            if limit is None or limit._identity != identity:
+                self._put_back(held)
+            elif (due := self._source.renew(held)) is None:
+                self._release(held)
+            else:
+                line.timers.append(due)
+        if not line.timers:
+            del self._lines[identity]
+        for waiter in list(line.waiters)[len(line.timers) :]:
+            waiter.cancel()
+
+
+def _depth(limit: RateLimit) -> int:
+    return min(math.ceil(AHEAD_SECONDS / limit._interval), CONCURRENCY_MAX)
+
+
+async def _refund(grant: _Grant) -> None:
+    with suppress(UringError):  # the grant is then spent, which keeps the limit
+        await grant.limit._refund(grant.slot)

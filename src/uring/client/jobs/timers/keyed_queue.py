@@ -1,0 +1,214 @@
+"""Decides which concurrency key starts a timer next.
+
+Keys take turns in rounds: each key that has a due timer and a free slot starts one timer in each
+round.  Every worker sees the starts of all others, so they agree on the rounds without storing
+them.  As with other timers, each worker prefers its own share of the keys, to avoid conflicts.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, insort
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, NamedTuple
+from zlib import crc32
+
+from uring.client.jobs.session import JobSession
+from uring.client.jobs.timers.backlog import Backlog
+from uring.client.jobs.timers.backlogs import Backlogs
+from uring.client.jobs.timers.due_queue import STAND_IN_MS, Due, ZoneCheck, step_back_until
+from uring.client.results import Item
+from uring.recipes.keyed_timers import KeyedIndex
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+LEAD_MAX = 3
+"""A key that has been ahead of the others waits for at most this many rounds."""
+
+
+class _Place(NamedTuple):
+    """The place of a key that can start a timer, or will be able to."""
+
+    turn: int
+    since: int
+    key: str
+
+
+class KeyedQueue:
+    """``is_blocked`` tells whether a key is waiting for its rate limit."""
+
+    def __init__(
+        self,
+        context: Context,
+        session: JobSession,
+        index: KeyedIndex,
+        zones: ZoneCheck,
+        per_key: int | None,
+        is_blocked: Callable[[str], bool],
+        on_news: Callable[[], None],
+    ) -> None:
+        self.next_turn: int | None = None
+        """If :meth:`take` has returned None, the time at which it may return a timer."""
+        self.backlogs = Backlogs(context, session, index, zones, self._on_change, on_news)
+        self._clock = session.clock
+        self._per_key = per_key or math.inf
+        self._is_blocked = is_blocked
+        self._round = -1
+        self._shares: list[list[_Place]] = [[]]
+        """The sorted places of the keys that can start a timer, by their preferred workers."""
+        self._sleeping: list[_Place] = []
+        """The keys whose first timer is due later, sorted by that time.  Their turn is 0."""
+        self._places: dict[str, tuple[list[_Place], _Place]] = {}
+        self._rank = 0
+        self._are_full: Sequence[bool] = [False]
+        self._stepped_back = 0
+
+    # -- choosing the next timer -----------------------------------------------------------------
+
+    def take(self, now: int) -> Due | None:
+        """Return the timer to claim next.  Pass it to :meth:`put_back` unless the claim is won."""
+        self.next_turn = None
+        if not self._places:
+            return None
+        while self._sleeping and self._has_come(self._sleeping[0].since, now):
+            self._place(self.backlogs.by_key[self._sleeping[0].key], now)
+        self._advance_round()
+        while (place := self._choose(now)) is not None:
+            if (due := self.take_from(place.key, now)) is not None:
+                return due
+        if self._sleeping:
+            self._has_come(self._sleeping[0].since, now)
+        return None
+
+    def take_from(self, key: str, now: int) -> Due | None:
+        """Return the next timer of ``key``, even if it is not that key's turn."""
+        backlog = self.backlogs.by_key.get(key)
+        if backlog is None:
+            return None
+        first = self._startable(backlog)
+        if first is None or first.time > now:
+            self._place(backlog, now)  # the clock may have been set back
+            return None
+        due = backlog.take()
+        self._count_start(backlog)
+        self.backlogs.review(backlog)
+        return due
+
+    def _choose(self, now: int) -> _Place | None:
+        """Return the worker's own next key, unless another share lags behind by a round."""
+        own = self._shares[self._rank]
+        chosen = own[0] if own else None
+        closer = 0  # the workers with a free place that are between a share's owner and this one
+        for distance in range(1, len(self._shares)):
+            share = self._shares[self._rank - distance]
+            is_full = self._are_full[self._rank - distance]
+            if share and (chosen is None or share[0].turn < chosen.turn):
+                delay = STAND_IN_MS * (closer + (bool(own) or not is_full))
+                chosen = self._spare_place(share, distance, delay, now) or chosen
+            closer += not is_full
+        return chosen
+
+    def _spare_place(
+        self, share: list[_Place], distance: int, delay: int, now: int
+    ) -> _Place | None:
+        """Choose a key that has waited for ``delay``, and that no other worker is about to take."""
+        first = share[0]
+        if not self._has_come(max(first.since + delay, self._stepped_back), now):
+            return None
+        count = bisect_left(share, (first.turn, now - delay + 1))
+        # The owner starts at the front, and each other worker at a position of its own.
+        others = len(self._shares) - 1
+        return share[(count - 1) * (others + 1 - distance) // others]
+
+    def _has_come(self, time: int, now: int) -> bool:
+        if time > now and (self.next_turn is None or time < self.next_turn):
+            self.next_turn = time
+        return time <= now
+
+    def put_back(self, due: Due) -> None:
+        backlog = self.backlogs.by_key.get(str(due.concurrency_key))
+        if backlog is not None and backlog.has(due) and due.key in backlog.taken:
+            backlog.put_back(due)
+            backlog.turn = self._turn_of(backlog) - 1
+            self._remove(backlog.key)
+            self.backlogs.review(backlog)
+
+    def lose(self, due: Due, slot: Item | None, asked: int, now: int) -> None:
+        """Forget a timer whose claim has met a conflict; see :meth:`DueQueue.lose`."""
+        self.backlogs.correct(due, slot)
+        is_own = self._share_of(str(due.concurrency_key)) is self._shares[self._rank]
+        if not is_own and now > self._stepped_back:
+            self._stepped_back = step_back_until(asked, now)
+
+    def share(self, rank: int, are_full: Sequence[bool]) -> None:
+        """Say which worker this is, and for each worker whether it has no free place."""
+        self._rank = rank
+        self._are_full = are_full
+        if len(are_full) != len(self._shares):
+            places = sorted(place for share in self._shares for place in share)
+            self._shares = [[] for _ in are_full]
+            for place in places:
+                self._insert(self._share_of(place.key), place)
+
+    def _share_of(self, key: str) -> list[_Place]:
+        return self._shares[crc32(key.encode(errors="replace")) % len(self._shares)]
+
+    # -- rounds ----------------------------------------------------------------------------------
+
+    def _advance_round(self) -> None:
+        """The round must not end while the scan may still find keys that belong to it."""
+        if not self.backlogs.is_behind:
+            lowest = min((share[0].turn for share in self._shares if share), default=self._round)
+            self._round = max(self._round, lowest)
+
+    def _turn_of(self, backlog: Backlog) -> int:
+        """A new key joins the next round, or a stream of new keys would keep this one going.  A key
+        that has waited for its limit does not make up for the rounds that it has missed.
+        """
+        return self._round + 1 if backlog.turn is None else max(backlog.turn, self._round)
+
+    def _count_start(self, backlog: Backlog) -> None:
+        self._advance_round()
+        backlog.turn = min(self._turn_of(backlog) + 1, self._round + LEAD_MAX)
+        self._remove(backlog.key)
+
+    # -- the places of keys ----------------------------------------------------------------------
+
+    def _on_change(self, backlog: Backlog, has_started: bool) -> None:
+        if has_started:
+            self._count_start(backlog)
+        self._place(backlog, self._clock.now_ms())
+
+    def refresh(self, key: str) -> None:
+        """Call this when ``is_blocked`` has changed for ``key``."""
+        if (backlog := self.backlogs.by_key.get(key)) is not None:
+            self._place(backlog, self._clock.now_ms())
+
+    def _startable(self, backlog: Backlog) -> Due | None:
+        first = self.backlogs.first_of(backlog)
+        return first if first is not None and backlog.free_slot() < self._per_key else None
+
+    def _place(self, backlog: Backlog, now: int) -> None:
+        key = backlog.key
+        first = self._startable(backlog)
+        turn = self._turn_of(backlog)
+        is_ahead = self.backlogs.is_behind and turn > self._round + 1 and len(backlog.known) > 1
+        if first is None or is_ahead or self._is_blocked(key):
+            self._remove(key)
+        elif first.time > now:
+            self._remove(key)
+            self._insert(self._sleeping, _Place(0, first.time, key))
+        elif key not in self._places or self._places[key][0] is self._sleeping:
+            self._remove(key)
+            backlog.turn = turn
+            self._insert(self._share_of(key), _Place(turn, now, key))
+
+    def _insert(self, places: list[_Place], place: _Place) -> None:
+        insort(places, place)
+        self._places[place.key] = places, place
+
+    def _remove(self, key: str) -> None:
+        if key in self._places:
+            places, place = self._places.pop(key)
+            del places[bisect_left(places, place)]

@@ -1,0 +1,70 @@
+"""Finds the rate limit for a concurrency key, by calling the function that the user has passed."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.timers.limits import check_rate_limit
+from uring.client.problems import LapsingProblem, Problem
+from uring.client.rate_limits.rate_limit import RateLimit
+from uring.runtime.thread_pool import InThread
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+SLOW_SECONDS = 10.0
+"""A function that takes longer than this is reported as a problem."""
+
+
+class LookupFailed(Exception):
+    """The function has failed, which is reported.  The key's timers must wait."""
+
+
+class LimitLookup:
+    def __init__(
+        self,
+        context: Context,
+        title: str,
+        source: RateLimit | Callable[[str | None], Any],
+        in_thread: InThread,
+    ) -> None:
+        self.cached: dict[str | None, RateLimit | None] = {}
+        self._context = context
+        self._runtime = context.runtime
+        self._subject = f"the rate_limit function of {title}"
+        self._source = source
+        self._in_thread = in_thread
+        self._failure = LapsingProblem(context, self._subject)
+
+    async def load(self, key: str | None) -> RateLimit | None:
+        """Return the current limit, and cache it.  Raises LookupFailed."""
+        source = self._source
+        limit = source if isinstance(source, RateLimit) else await self._call(source, key)
+        self.cached[key] = limit
+        return limit
+
+    async def _call(self, function: Callable[[Any], Any], key: str | None) -> RateLimit | None:
+        runtime = self._runtime
+        delay = Problem(self._context, self._subject)
+        timer = runtime.call_later(SLOW_SECONDS, partial(delay.report, "does not return"))
+        try:
+            if runtime.has_blocking_work:
+                result = await runtime.to_thread(partial(function, key), self._in_thread)
+            elif inspect.isawaitable(result := function(key)):
+                result = await result
+            return check_rate_limit(runtime, "it must return None, or", result)
+        except runtime.Cancelled:
+            raise
+        except Exception as error:
+            self._failure.report(f"has failed for the key {key!r}: {describe_error(error)}")
+            raise LookupFailed from error
+        finally:
+            timer.cancel()
+            delay.resolve()
+
+    def close(self) -> None:
+        self._failure.resolve()

@@ -1,0 +1,136 @@
+"""Chooses the timer that a worker claims next.
+
+Timers without a concurrency key come from ``due_queue.py``, and the others from ``keyed_queue.py``.
+If the worker has a rate limit, each timer first passes through ``grants.py``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TYPE_CHECKING
+
+from uring.client.jobs.session import JobSession
+from uring.client.jobs.timers.due_queue import Due, DueQueue, ZoneCheck
+from uring.client.jobs.timers.grants import Grants
+from uring.client.jobs.timers.keyed_queue import KeyedQueue
+from uring.client.jobs.timers.limit_lookup import LimitLookup
+from uring.client.jobs.timers.limits import Limits
+from uring.client.results import Item
+from uring.recipes.timers import Keys
+from uring.runtime.thread_pool import InThread
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class Selection:
+    """``on_news`` is called when :meth:`take` may have another timer."""
+
+    def __init__(
+        self,
+        context: Context,
+        session: JobSession,
+        name: str,
+        limits: Limits,
+        in_thread: InThread,
+        on_news: Callable[[], None],
+    ) -> None:
+        keys = Keys(name)
+        zones = ZoneCheck(context.runtime)
+        self.on_news = on_news
+        self.next_turn: int | None = None
+        """If :meth:`take` has returned None, the time at which it may return a timer."""
+        self._clock = session.clock
+        self._plain = DueQueue(context, keys, zones, on_news)
+        self._keyed = KeyedQueue(
+            context, session, keys.keyed, zones, limits.per_key, self._is_blocked, on_news
+        )
+        self._queues: list[DueQueue | KeyedQueue] = [self._keyed, self._plain]
+        self._grants: Grants | None = None
+        if limits.rate_limit is not None:
+            title = f"the timers {name!r}"
+            lookup = LimitLookup(context, title, limits.rate_limit, in_thread)
+            self._grants = Grants(context, title, lookup, self)
+
+    def tasks(self) -> list[Awaitable[None]]:
+        """Return the work that must run for as long as the worker does."""
+        tasks: list[Awaitable[None]] = [self._plain.follow(), self._keyed.backlogs.follow()]
+        return tasks if self._grants is None else [*tasks, self._grants.run()]
+
+    def take(self, now: int, free: int) -> Due | None:
+        """Return the timer for one of ``free`` places.
+
+        Pass it to :meth:`forget`, :meth:`lose` or :meth:`put_back` later.
+        """
+        self.next_turn = None
+        grants = self._grants
+        if grants is None:
+            return self._take_in_turn(now)
+        if (due := grants.take(free)) is not None:
+            return due
+        while grants.places < free and (due := self._take_in_turn(now)) is not None:
+            if not grants.is_needed(due.concurrency_key):
+                return due
+            grants.request(due)
+        return None
+
+    def _take_in_turn(self, now: int) -> Due | None:
+        """The two queues alternate, so neither's backlog delays the other."""
+        for queue in self._queues:
+            if queue is self._plain and self._is_blocked(None):
+                continue
+            if (due := queue.take(now)) is not None:
+                if queue is self._queues[0]:
+                    self._queues.reverse()
+                return due
+            if queue.next_turn is not None:
+                self.next_turn = min(queue.next_turn, self.next_turn or queue.next_turn)
+        return None
+
+    def _is_blocked(self, key: str | None) -> bool:
+        return self._grants is not None and self._grants.is_blocked(key)
+
+    # -- timers that were taken ------------------------------------------------------------------
+
+    def put_back(self, due: Due) -> None:
+        (self._plain if due.concurrency_key is None else self._keyed).put_back(due)
+
+    def forget(self, due: Due) -> None:
+        """The claim is won.  A keyed timer keeps its slot reserved until the watch shows that."""
+        if due.concurrency_key is None:
+            self._plain.forget(due)
+
+    def lose(self, due: Due, slot: Item | None, asked: int) -> None:
+        """The claim, sent at the time ``asked``, has met a conflict, and has found ``slot``."""
+        if due.concurrency_key is None:
+            self._plain.lose(due, asked, self._clock.now_ms())
+        else:
+            self._keyed.lose(due, slot, asked, self._clock.now_ms())
+
+    def restore(self, due: Due) -> None:
+        """Undo :meth:`lose` for an entry that still exists.  Keyed timers are read again anyway."""
+        if due.concurrency_key is None:
+            self._plain.restore(due)
+
+    def renew(self, due: Due) -> Due | None:
+        """Exchange a timer that has waited for its grant for the one that is now next."""
+        if due.concurrency_key is None:
+            return due if self._plain.has(due) else self._plain.take(self._clock.now_ms())
+        self._keyed.put_back(due)
+        return self._keyed.take_from(due.concurrency_key, self._clock.now_ms())
+
+    # -- changes around the queues ---------------------------------------------------------------
+
+    def refresh(self, key: str | None) -> None:
+        """Call this when a key begins or ceases to wait for its rate limit."""
+        if key is not None:
+            self._keyed.refresh(key)
+
+    def share(self, rank: int, are_full: Sequence[bool]) -> None:
+        """Say which worker this is, and for each worker whether it has no free place."""
+        self._plain.share(rank, are_full)
+        self._keyed.share(rank, are_full)
+
+    def wake(self) -> None:
+        """Call this when the clock may have moved."""
+        self._keyed.backlogs.wake()
