@@ -103,8 +103,13 @@ class Attempts:
         if other.lease in self._world.revoked:
             return
         self._require(other.run.token < run.token, f"token {run.token} after {other.run.token}")
-        is_held = other.outcome == "running" and other.run.is_held and not other.process.has_ended
-        self._require(not is_held, f"the runs with tokens {other.run.token}, {run.token} overlap")
+        overlap = f"the runs with tokens {other.run.token}, {run.token} overlap"
+        self._require(not self.is_held(other), overlap)
+
+    def is_held(self, attempt):
+        """A worker cannot know in time that a fault has revoked its lease."""
+        is_alive = not attempt.process.has_ended and attempt.lease not in self._world.revoked
+        return is_alive and attempt.outcome == "running" and attempt.run.is_held
 
     def _check_retry(self, before, run):
         if before.outcome == "snooze" and self.was_recorded(before):

@@ -50,7 +50,7 @@ class OutboxWorkload(TimerWorkload):
             await in_thread(self.world, partial(self._call, process, run))
 
         await outbox.start_relay()
-        await self.timers(process).run(job, concurrency=self.concurrency, **self.options)
+        await self.timers(process).run(job, **self.worker_options(process))
         await outbox.stop_relay()
 
     def _call(self, process, run):

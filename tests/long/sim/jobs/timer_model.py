@@ -9,6 +9,7 @@ import json
 import math
 from itertools import count
 from typing import NamedTuple
+from urllib.parse import quote
 
 from attrs import define
 
@@ -26,6 +27,7 @@ class Call:
     replace: object
     every: float | None = None
     missed: str = "last"
+    concurrency_key: str | None = None
     since: int = 0
     """The revision before which it cannot take effect."""
     made_at: float = 0.0
@@ -61,6 +63,14 @@ class State(NamedTuple):
     @property
     def run_id(self):
         return f"{self.record['id']}-{self.record['due']}"
+
+
+def _entry_keys(name, record):
+    start = record["start"]
+    if "concurrency_key" not in record:
+        return [f"{PREFIX}due/{start:015}/{name}"]
+    rest = f"{quote(record['concurrency_key'], safe='')}/{start:015}/{name}"
+    return [f"{PREFIX}keyed/due/{rest}", f"{PREFIX}keyed-by-time/{start // 10_000:011}0000/{rest}"]
 
 
 class TimerModel:
@@ -141,8 +151,8 @@ class TimerModel:
         values = self._world.values
         state = self.current(name)
         if state.record and not state.is_failed and f"{PREFIX}run/{name}" not in values:
-            key = f"{PREFIX}due/{state.record['start']:015}/{name}"
-            self._require(key in values, name, "the timer has neither a claim nor an index entry")
+            is_indexed = all(key in values for key in _entry_keys(name, state.record))
+            self._require(is_indexed, name, "the timer has neither a claim nor an index entry")
 
     def _check_change(self, name, old, new):
         if new.record is None:
@@ -180,6 +190,8 @@ class TimerModel:
             self._require(False, name, f"version {new.version} is stored late or again: {call}")
             return
         call.was_applied = True
+        has_its_key = new.record.get("concurrency_key") == call.concurrency_key
+        self._require(has_its_key, name, f"{call} is stored with another key")
         earlier = self.calls[name][: self.calls[name].index(call)]
         is_forced = False
         if self._is_ordered:
@@ -236,7 +248,9 @@ class TimerModel:
             later = self._later_calls(name, run.data)
             cancels = [each for each in later if each.is_cancel and each.since < run.token]
             self._require(not cancels, name, f"version {run.data} runs after {cancels[:1]}")
-        return self.attempts[name].begin(process, run)
+        attempt = self.attempts[name].begin(process, run)
+        self._workload.limits.begin(attempt)
+        return attempt
 
     # -- the end ---------------------------------------------------------------------------------
 

@@ -6,6 +6,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from tests.long.sim.jobs.attempts import choose_options, perform
+from tests.long.sim.jobs.key_limits import KeyLimits
 from tests.long.sim.jobs.timer_model import PREFIX, TimerModel
 from tests.long.sim.jobs.workload import TTL, Workload
 from uring.errors import UringError
@@ -25,7 +26,13 @@ class TimerWorkload(Workload):
         self.keep = self.random.choice((None, None, 3))
         self.makes_retries = self.random.random() < 0.4
         self.model = TimerModel(self, self.names, self.options, self.is_ordered)
+        self.limits = KeyLimits(self)
+        self.tolerates_wrong_clocks = not self.limits.rate
         self._sets = {}
+
+    def worker_options(self, process):
+        limits = self.limits.worker_options(process)
+        return {"concurrency": self.concurrency, **self.options, **limits}
 
     def timers(self, process):
         if process not in self._sets:
@@ -34,6 +41,7 @@ class TimerWorkload(Workload):
 
     def changed(self, revision, values):
         self.model.changed(revision, values)
+        self.limits.changed(revision, values)
 
     # -- workers ---------------------------------------------------------------------------------
 
@@ -50,7 +58,7 @@ class TimerWorkload(Workload):
                     await self._set(process, run.timer)
             await perform(attempt)
 
-        await self.timers(process).run(job, concurrency=self.concurrency, **self.options)
+        await self.timers(process).run(job, **self.worker_options(process))
 
     def stop(self, process):
         self.timers(process).stop()
@@ -74,6 +82,8 @@ class TimerWorkload(Workload):
             at = datetime.fromtimestamp(process.wall_time() + seconds, UTC)
             when = random.choice(({"after": seconds}, {"at": at}))
             call = self.model.new_call(name, replace)
+        call.concurrency_key = random.choice(self.limits.keys)
+        when["concurrency_key"] = call.concurrency_key
         process.note(f"sets {name} to version {call.version}: {when}, replace={replace}")
         return call, {**when, "data": call.version, "replace": replace}
 
@@ -137,8 +147,10 @@ class TimerWorkload(Workload):
     async def check_reports(self, process):
         await self.until(process, "timers do not finish", self.model.unfinished)
         call = self.model.new_call(self.names[0], True)
+        call.concurrency_key = self.limits.keys[0]
         self.model.open(call)
-        await self.timers(process).set(call.name, after=1, data=call.version)
+        arguments = {"data": call.version, "concurrency_key": call.concurrency_key}
+        await self.timers(process).set(call.name, after=1, **arguments)
         self.world.set_full(True)
         await process.sleep(4)
         if self.model.current(call.name).is_waiting:
@@ -167,14 +179,11 @@ class TimerWorkload(Workload):
         await self.until(process, "recurring timers do not catch up", lagging)
         for name in self.names:
             await self._cancel(process, name)
-        history = f"{PREFIX}history/"
+        temporary = tuple(PREFIX + each for each in ("history/", "due/", "run/", "keyed"))
         await self.until(
             process,
-            "the history does not expire",
-            lambda: (
-                [key for key in self.world.values if key.startswith((history, f"{PREFIX}due/"))]
-                or [key for key in self.world.values if key.startswith(f"{PREFIX}run/")]
-            ),
+            "entries, claims, slots or the history are left",
+            lambda: [key for key in self.world.values if key.startswith(temporary)],
         )
 
     def is_permanent(self, key):

@@ -22,7 +22,7 @@ from tests.long.sim.jobs.workload import Machine
 from tests.long.sim.properties import Violation
 from tests.long.sim.world import World
 from uring.client import context
-from uring.client.jobs.timers import changes, due_queue, history_cleanup
+from uring.client.jobs.timers import backlogs, changes, due_queue, history_cleanup
 from uring.client.partitions import worker_options
 from uring.integrations.sql.outbox_table import OutboxTable
 from uring.keyspace.commands import Revoke
@@ -40,7 +40,14 @@ NOT_FOR_JOBS = frozenset({*OF_MEMBERS, "broken disk", "full disk"})
 CALM_SECONDS = 400.0
 """The backoff after crashes alone can take 300 s."""
 PROCESS = {"host": "machine", "pid": 1, "started_at": 0, "command": "sim"}
-SMALL_LIMITS = ((due_queue, "PAGE", 2), (changes, "BULK_BATCH", 2), (history_cleanup, "BATCH", 2))
+SMALL_LIMITS = (
+    (due_queue, "PAGE", 2),
+    (changes, "BULK_BATCH", 2),
+    (history_cleanup, "BATCH", 2),
+    (backlogs, "KEY_PAGE", 2),
+    (backlogs, "SCAN_PAGE", 2),
+    (backlogs, "LOOKAHEAD_MS", 0),
+)
 
 
 class JobWorld(World):
@@ -84,7 +91,8 @@ class JobWorld(World):
             self.revision = change.revision
             if change.name[:1] == CLIENT:
                 values[change.name[1:].decode()] = change.kv and change.kv.value.decode()
-                if change.kv is None and change.previous.lease:
+                is_marker = b"/full/" in change.name  # which a worker deletes by itself
+                if change.kv is None and change.previous.lease and not is_marker:
                     self.ended_leases.add(change.previous.lease)
         for key, value in values.items():
             if self.options.trace:

@@ -26,7 +26,7 @@ from uring.client.problems import LapsingProblem
 from uring.client.rate_limits.planning import Slot
 from uring.client.rate_limits.queue import LATE_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit, RateLimited
-from uring.errors import UringError
+from uring.errors import DiskFull, UringError
 from uring.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
@@ -167,7 +167,7 @@ class Grants:
         except LookupFailed:
             self._start(self._put_back_later(due, REVIEW_SECONDS))
         except UringError as error:
-            self._outage.report(f"cannot be used: {error}")
+            self._report(error)
             self._start(self._put_back_later(due, RETRY_SECONDS))
 
     async def _put_back_later(self, due: Due, seconds: float) -> None:
@@ -199,13 +199,16 @@ class Grants:
         self._outage.resolve()
         return _Grant(limit, slot, self._runtime.seconds() + LATE_SECONDS)
 
+    def _report(self, error: UringError) -> None:
+        self._outage.report(f"cannot be used: {error}", is_certain=isinstance(error, DiskFull))
+
     # -- waiting in line -------------------------------------------------------------------------
 
     async def _wait_in_line(self, line: _Line) -> None:
         try:
             self._pass_on(await self._acquire(line.limit, math.inf))
         except UringError as error:
-            self._outage.report(f"cannot be used: {error}")
+            self._report(error)
             await self._runtime.sleep(RETRY_SECONDS)
 
     def _leave_line(self, line: _Line, waiter: Task[None]) -> None:

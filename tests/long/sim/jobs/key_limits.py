@@ -1,0 +1,100 @@
+"""Concurrency keys, ``per_key`` and ``rate_limit``: the seed's choices, and their guarantees."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+
+from tests.long.sim.jobs.timer_model import PREFIX
+
+KEYS = ("a", "a/b", "a%2Fb")
+"""Their escaped forms must not be confused."""
+LATE_SECONDS = 0.75
+"""A grant can be returned 0.5 s after its slot, and be used 0.25 s after that."""
+CALM_RATE = 100
+
+
+class KeyLimits:
+    def __init__(self, workload):
+        random = workload.world.random("key limits")
+        self.keys = random.choice(((None,), (None,), KEYS[:1], KEYS, (None, *KEYS[:2])))
+        self.per_keys = random.choice(((1,), (1,), (2,), (1, 2), (None,)))
+        """Each process takes one of these."""
+        self.rate = random.choice((None, None, None, None, 0.01, 2, 4))
+        self.burst = random.choice((1, 2))
+        self.is_shared = random.random() < 0.5
+        self._workload = workload
+        self._world = workload.world
+        self._claims = defaultdict(list)
+        self._written = {}
+        self._claimed = set()
+
+    def worker_options(self, process):
+        def rate_limit(key):
+            if self._world.faults.active and process.random.random() < 0.03:
+                raise LookupError
+            rate = self.rate if self._world.faults.active else CALM_RATE
+            return process.client.rate_limit(self._limit_of(key), rate=rate, burst=self.burst)
+
+        per_key = process.random.choice(self.per_keys)
+        return {"per_key": per_key, "rate_limit": self.rate and rate_limit}
+
+    def _limit_of(self, key):
+        return "crm" if self.is_shared else f"crm/{key}"
+
+    def begin(self, attempt):
+        """Check a run's key, and the number of runs that are held with it."""
+        model = self._workload.model
+        run = attempt.run
+        key = run.concurrency_key
+        versions = [it.version for it in model.states_since(run.timer, run.token)]
+        keys = [it.concurrency_key for it in model.calls[run.timer] if it.version in versions]
+        self._workload.require(key in keys, f"{run.timer} runs with the key {key}, not {keys}")
+        if key is None or None in self.per_keys:
+            return
+        self._workload.count("keyed runs")
+        held = [
+            each.run.timer
+            for attempts in model.attempts.values()
+            for each in attempts.all
+            if each.run.concurrency_key == key and attempts.is_held(each)
+        ]
+        self._workload.require(len(held) <= max(self.per_keys), f"{key} is held by {held}")
+
+    def changed(self, revision, values):
+        for key, value in values.items():
+            if key.startswith(f"{PREFIX}keyed/due/"):
+                if value is not None:
+                    self._written[key] = revision
+                elif self._is_claimed(key, values):
+                    self._check_order(key)
+            elif key.startswith(f"{PREFIX}run/") and value is not None:
+                self._check_rate(json.loads(value))
+
+    def _is_claimed(self, entry, values):
+        return values.get(f"{PREFIX}run/{entry.rpartition('/')[2]}") is not None
+
+    def _check_order(self, entry):
+        """A worker that knows an entry also knows those that were written before it."""
+        if self.per_keys != (1,):
+            return
+        prefix = entry.rsplit("/", 2)[0] + "/"
+        for other in self._world.values:
+            is_earlier = other.startswith(prefix) and other < entry
+            if is_earlier and self._written.get(other, self._written[entry]) < self._written[entry]:
+                name = other.rpartition("/")[2]
+                is_running = f"{PREFIX}run/{name}" in self._world.values
+                self._workload.require(is_running, f"{entry} is claimed before {other}")
+
+    def _check_rate(self, claim):
+        identity = claim["lease"], claim["number"]
+        if not self.rate or not self._world.faults.active or identity in self._claimed:
+            return
+        self._claimed.add(identity)
+        self._workload.count("granted claims")
+        times = self._claims[self._limit_of(claim.get("concurrency_key"))]
+        times.append(claim["started"] / 1000)
+        times.sort()
+        for count, time in enumerate(reversed(times), 1):
+            allowed = self.burst + (times[-1] - time + LATE_SECONDS) * self.rate
+            self._workload.require(count <= allowed, f"{count} claims in {times[-1] - time:.3f} s")
