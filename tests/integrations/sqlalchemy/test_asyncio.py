@@ -2,58 +2,20 @@
 
 import asyncio
 import time
-from functools import wraps
 
-from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
+from sqlalchemy.ext.asyncio import AsyncSession
 
-from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCase, Effect
+from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
+from tests.integrations.sqlalchemy.support import EFFECTS, Effect
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
-from uring.client.asyncio import Client, GiveUp, LockLost, LockTimeout, Snooze
+from uring.client.asyncio import GiveUp, LockLost, LockTimeout, Snooze
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import OutboxTable
-from uring.integrations.sqlalchemy import AsyncDatabase
-
-
-def in_loop(test):
-    @wraps(test)
-    def call(self):
-        asyncio.run(asyncio.wait_for(self.with_tables(test), TEST_SECONDS))
-
-    return call
 
 
 @slow
-class SqliteTests(DatabaseTestCase):
-    dialect = "sqlite+aiosqlite"
-
-    def setUp(self):
-        super().setUp()
-        self.engine = create_async_engine(self.url)
-        self.sessions = async_sessionmaker(self.engine)
-        self.database = AsyncDatabase(Client(), self.sessions, Base.metadata)
-        self.timers = self.database.timers("reminders")
-
-    async def with_tables(self, test):
-        try:
-            async with self.engine.begin() as connection:
-                await connection.run_sync(Base.metadata.create_all)
-            await test(self)
-        finally:
-            await self.engine.dispose()
-
-    async def effects(self):
-        async with self.sessions() as session:
-            return list(await session.scalars(EFFECTS))
-
-    async def names(self):
-        return [timer.name for timer in await self.timers.list()]
-
-    async def until(self, read, expected):
-        async with asyncio.timeout(WAIT_SECONDS):
-            while await read() != expected:
-                await asyncio.sleep(0.02)
-
+class SqliteTests(AsyncTestCase):
     @in_loop
     async def test_only_committed_changes_take_effect(self):
         async with self.sessions() as session:

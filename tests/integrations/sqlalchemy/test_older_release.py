@@ -85,3 +85,15 @@ class OlderReleaseTests(OutboxTestCase):
         self.leave_set("c", 3, False)
         self.relay()
         self.assertEqual(self.stored(), {"a": 2, "b": 2, "c": 3, "d": 2})
+
+    def test_older_relay_drops_only_the_concurrency_key(self):
+        options = {"every": 60, "missed": "all", "data": 1}
+        for replace in (False, "unless_waiting"):
+            self.leave_behind(
+                self.timers.set, "merged", **options, concurrency_key="a", replace=replace
+            )
+        self.leave_behind(self.timers.set, "single", **options, concurrency_key="a")
+        self.in_older_release("database.apply_timer_changes()")
+        found = [(it.name, it.every, it.data, it.concurrency_key) for it in self.timers.list()]
+        self.assertEqual(found, [("merged", 60, 1, None), ("single", 60, 1, None)])
+        self.assertEqual(len(list(self.client.keys("timers/reminders/due/"))), 2)

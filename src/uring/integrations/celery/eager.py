@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
-from queue import Empty, SimpleQueue
 from typing import Any, NamedTuple
 
 from celery import Celery
@@ -15,8 +13,7 @@ from uring.client.jobs.time_travel import inline_workers
 from uring.client.sync import Run, Timers
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.celery.signatures import decode
-
-STOP_POLL_SECONDS = 0.005
+from uring.integrations.inline_calls import InlineCalls
 
 
 class _Registration(NamedTuple):
@@ -44,36 +41,18 @@ def run_during_advance(app: Celery[Any], timers: Timers) -> None:
 @contextmanager
 def _inline_worker() -> Iterator[Callable[[float], None]]:
     """Yield a function that runs the next due task in the test's own thread and transaction."""
-    calls: SimpleQueue[tuple[Celery[Any], Run, Future[None]]] = SimpleQueue()
+    # With task_eager_propagates, advance() raises the task's error.
+    with InlineCalls(raises_in_test=True) as calls:
+        for app, timers, node in list(_registered.values()):
+            if node is _node_of(timers):
+                timers.start(partial(calls.hand_over, _run_due_task, app), concurrency=1)
+                calls.services.append(timers)
+        yield calls.call_next
 
-    def hand_over(app: Celery[Any], run: Run) -> None:
-        done = Future[None]()
-        calls.put((app, run, done))
-        done.result()
 
-    def call_next(timeout: float) -> None:
-        try:
-            app, run, done = calls.get(timeout=timeout)
-        except Empty:
-            return
-        try:
-            run_task(app, run.data)  # with task_eager_propagates, advance() raises the task's error
-            _apply_timer_changes()
-        finally:
-            done.set_result(None)
-
-    started = []
-    for app, timers, node in list(_registered.values()):
-        if node is _node_of(timers):
-            timers.start(partial(hand_over, app), concurrency=1)
-            started.append(timers)
-    try:
-        yield call_next
-    finally:
-        for each in started:
-            each.stop()
-        while any(each._core._is_running for each in started):
-            call_next(STOP_POLL_SECONDS)
+def _run_due_task(app: Celery[Any], run: Run) -> None:
+    run_task(app, run.data)
+    _apply_timer_changes()
 
 
 def _node_of(timers: Timers) -> object:

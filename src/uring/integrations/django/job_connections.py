@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
 
 from uring.runtime.base import Holder
 from uring.runtime.threaded import ThreadedRuntime
+
+T = TypeVar("T")
 
 
 class DjangoRuntime(ThreadedRuntime):
@@ -22,9 +24,14 @@ class DjangoRuntime(ThreadedRuntime):
 
 def _call(work: Callable[[Any], object], holder: Any) -> object:
     holder.wait_lost = partial(_wait_lost, holder)
+    return call_and_clean_up(work, holder)
+
+
+def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
+    """Call a function of the project in one of uring's threads."""
     close_old_connections()
     try:
-        return work(holder)
+        return function(*arguments)
     finally:
         # The thread may end now, and would take a persistent connection with it.
         connections.close_all()

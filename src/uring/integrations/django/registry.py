@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable
 from functools import partial
 from threading import Event
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from attrs import frozen
 from django.core.exceptions import ImproperlyConfigured
@@ -21,6 +21,7 @@ from uring.client.jobs.retry_options import GiveUp
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_database
 from uring.integrations.django.configuration import read_setting
 from uring.integrations.django.conversions import aware_times_in_queries
+from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client
 from uring.integrations.sql.atomic_jobs import AtomicJob
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
@@ -28,6 +29,9 @@ from uring.integrations.sql.preparation import begin_preparation, end_preparatio
 if TYPE_CHECKING:
     from uring.client.sync import Run, Schedule, Timers
     from uring.client.sync.facade import JobResult
+
+Caller: TypeAlias = Callable[..., Any]
+"""Takes a function of the project and its arguments, and returns the function's result."""
 
 
 @frozen(kw_only=True)
@@ -54,8 +58,13 @@ class Job:
         if check_flag("atomic", self.atomic):
             check_database(self.using)
 
-    def start(self, call: Callable[[Run], JobResult]) -> Schedule | Timers:
-        """Start claiming this job's runs in this process, and pass each run to ``call``."""
+    def start(
+        self, call: Callable[[Run], JobResult], caller: Caller = call_and_clean_up
+    ) -> Schedule | Timers:
+        """Start claiming this job's runs in this process, and pass each run to ``call``.
+
+        ``caller`` calls those functions in the job's options that may use the ORM.
+        """
         raise NotImplementedError
 
     def work(self, run: Run) -> Any:

@@ -10,8 +10,9 @@ from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.integrations.django.configuration import prefixed
+from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client
-from uring.integrations.django.registry import Job, jobs
+from uring.integrations.django.registry import Caller, Job, jobs
 from uring.integrations.sql.job_options import ScheduleOptions, check_timetable, dotted_path
 
 if TYPE_CHECKING:
@@ -39,7 +40,9 @@ class ScheduledJob(Job):
         check_timetable(self.cron, self.options)
         self.schedule()
 
-    def start(self, call: Callable[[Run], JobResult]) -> Schedule:
+    def start(
+        self, call: Callable[[Run], JobResult], caller: Caller = call_and_clean_up
+    ) -> Schedule:
         started = self.schedule()
         started.start(call)
         return started

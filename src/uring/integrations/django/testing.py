@@ -76,6 +76,7 @@ def run_job(
     *,
     data: Any = _STORED,
     due: datetime | None = None,
+    concurrency_key: str | None = None,
 ) -> Any:
     """Call a job immediately in the test's thread and transaction, and return its result.
 
@@ -87,6 +88,8 @@ def run_job(
     :param data: The value for ``run.data``.  Defaults to the timer's stored data.
     :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
         attempts of the same run.
+    :param concurrency_key: The value for ``run.concurrency_key``.  Without ``data``, it
+        defaults to the timer's stored key.
     """
     due = as_aware(due)
     kind = ScheduledJob if timer is None else Handler
@@ -105,8 +108,12 @@ def run_job(
                     f"the timer {timer!r} is not set, or still waits for a commit; "
                     "call apply_timer_changes() first, or pass data="
                 )
-            data, due = found.data, due or found.due
-        run = job.timer_set._timers.local_run(timer, as_json(data), due)
+            data = found.data
+            due = due or found.due
+            if concurrency_key is None:
+                concurrency_key = found.concurrency_key
+        timers = job.timer_set._timers
+        run = timers.local_run(timer, as_json(data), due, concurrency_key=concurrency_key)
     else:
         raise ValueError(
             f"{function!r} is not a job of this kind; call run_job(function) for a schedule, and "

@@ -15,11 +15,17 @@ from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import Replace, TimerArguments
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
-from uring.integrations.django.lazy_client import client
+from uring.integrations.django.job_connections import call_and_clean_up
+from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.outbox import change_timers, outbox_databases
 from uring.integrations.django.pending_cancellations import skip_if_superseded
-from uring.integrations.django.registry import Job, jobs
-from uring.integrations.sql.job_options import HandlerOptions, check_handler_options
+from uring.integrations.django.registry import Caller, Job, jobs
+from uring.integrations.sql.job_options import (
+    HandlerOptions,
+    check_handler_options,
+    check_limits,
+    with_limit_caller,
+)
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 
 if TYPE_CHECKING:
@@ -132,7 +138,9 @@ class TimerSet:
         :param using: The alias of the database for ``atomic``.  Defaults to the timer set's
             database.
         :param options: Any options of :meth:`uring.client.sync.Timers.run`, such as ``retries``.
+            A function that you pass as ``rate_limit`` can use the ORM.
         """
+        check_limits(context.runtime, options)
 
         def register(function: F) -> F:
             jobs.append(
@@ -198,7 +206,7 @@ class Handler(Job):
         databases = [each for each in outbox_databases(self.timer_set.using) if each != own]
         return None if skip_if_superseded(run, databases) else self.call(run)
 
-    def start(self, call: Callable[[Run], JobResult]) -> Timers:
+    def start(self, call: Callable[[Run], JobResult], caller: Caller = call_and_clean_up) -> Timers:
         started = self.timer_set._timers
-        started.start(call, **self.options)
+        started.start(call, **with_limit_caller(self.options, caller))
         return started

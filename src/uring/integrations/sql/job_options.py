@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, Literal, TypedDict
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from zoneinfo import ZoneInfo
 
 from uring.client.argument_checks import check_number
 from uring.client.jobs.backoff import Backoff
 from uring.client.jobs.retry_options import Options
-from uring.client.jobs.timers.limits import CONCURRENCY_MAX
+from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
+from uring.runtime.base import Runtime
+
+if TYPE_CHECKING:
+    from uring.client import RateLimit, sync
 
 
 class _RetryOptions(TypedDict, total=False):
@@ -22,6 +28,8 @@ class _RetryOptions(TypedDict, total=False):
 
 class HandlerOptions(_RetryOptions, total=False):
     concurrency: int
+    per_key: int | None
+    rate_limit: RateLimit | sync.RateLimit | Callable[[Any], object] | None
 
 
 class ScheduleOptions(_RetryOptions, total=False):
@@ -37,6 +45,16 @@ def check_handler_options(given: HandlerOptions) -> None:
     check_number("concurrency", given.get("concurrency", 1), 1, CONCURRENCY_MAX)
     limits = given.get("max_attempts"), given.get("time_limit"), given.get("on_stuck")
     Options.check(given.get("retries", 0), *limits, given.get("backoff"))
+
+
+def check_limits(runtime: Runtime, given: HandlerOptions) -> None:
+    Limits.check(runtime, 1, given.get("per_key"), given.get("rate_limit"))
+
+
+def with_limit_caller(given: HandlerOptions, caller: Callable[..., object]) -> dict[str, Any]:
+    """Return the options, but with ``caller(function, key)`` in place of a rate limit function."""
+    function = given.get("rate_limit")
+    return {**given, "rate_limit": partial(caller, function)} if callable(function) else {**given}
 
 
 def check_timetable(cron: str | None, given: ScheduleOptions) -> None:

@@ -157,6 +157,7 @@ class AsyncDatabase:
         *,
         data: Any = STORED,
         due: datetime | None = None,
+        concurrency_key: str | None = None,
     ) -> Any:
         """Call a job immediately, as the worker would, and return its result.  Intended for tests.
 
@@ -166,8 +167,10 @@ class AsyncDatabase:
         :param data: The value for ``run.data``.  Defaults to the timer's stored data.
         :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
             attempts of the same run.
+        :param concurrency_key: The value for ``run.concurrency_key``.  Without ``data``, it
+            defaults to the timer's stored key.
         """
-        return await greenlet_spawn(self._jobs.run_job, function, timer, data, due)
+        return await greenlet_spawn(self._jobs.run_job, function, timer, data, due, concurrency_key)
 
     async def apply_timer_changes(self) -> None:
         """Send the timer changes in the outbox table to the cluster now.

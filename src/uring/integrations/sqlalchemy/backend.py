@@ -144,7 +144,7 @@ class SessionBackend(Backend):
     def check_job(self, function: object) -> None:
         self.context.runtime.check_blocking(function)
 
-    def as_job(self, call: Callable[[Any], object]) -> Callable[[Any], Any]:
+    def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
         """Adapt the blocking function ``call`` into a job that the client can run."""
         return call
 
@@ -187,7 +187,7 @@ class AsyncSessionBackend(SessionBackend):
         if not inspect.iscoroutinefunction(inspect.unwrap(cast("Any", function))):
             raise TypeError(f"{function!r} must be an `async def` function")
 
-    def as_job(self, call: Callable[[Any], object]) -> Callable[[Any], Any]:
+    def as_job(self, call: Callable[..., object]) -> Callable[..., Any]:
         return partial(greenlet_spawn, call)
 
     def finish_job(self, result: Any) -> Any:

@@ -148,6 +148,7 @@ class Database:
         *,
         data: Any = STORED,
         due: datetime | None = None,
+        concurrency_key: str | None = None,
     ) -> Any:
         """Call a job immediately, as the worker would, and return its result.  Intended for tests.
 
@@ -157,8 +158,10 @@ class Database:
         :param data: The value for ``run.data``.  Defaults to the timer's stored data.
         :param due: The value for ``run.due``.  For a schedule, calls with the same ``due`` count as
             attempts of the same run.
+        :param concurrency_key: The value for ``run.concurrency_key``.  Without ``data``, it
+            defaults to the timer's stored key.
         """
-        return self._jobs.run_job(function, timer, data, due)
+        return self._jobs.run_job(function, timer, data, due, concurrency_key)
 
     def apply_timer_changes(self) -> None:
         """Send the timer changes in the outbox table to the cluster now.

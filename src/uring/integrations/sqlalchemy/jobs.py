@@ -21,14 +21,16 @@ from uring.integrations.sql.job_options import (
     HandlerOptions,
     ScheduleOptions,
     check_handler_options,
+    check_limits,
     check_timetable,
     dotted_path,
+    with_limit_caller,
 )
 from uring.integrations.sql.outbox_table import timer_digest
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
-from uring.integrations.sqlalchemy.scopes import as_scoped_session
+from uring.integrations.sqlalchemy.scopes import as_scoped_session, removing_scoped_session
 
 F = TypeVar("F", bound=Callable[..., Any])
 STORED: Any = object()
@@ -50,6 +52,7 @@ class Jobs:
 
     def handler(self, make_timers: Callable[[], Any], options: HandlerOptions) -> Callable[[F], F]:
         check_handler_options(options)
+        check_limits(self.core.backend.context.runtime, options)
 
         def register(function: F) -> F:
             title = f"the handler of the timers {make_timers().name!r}"
@@ -85,10 +88,24 @@ class Jobs:
     def start(self, job: Job) -> Any:
         """Start claiming runs of ``job`` in this process, and return its schedule or timer set."""
         service = job.make_service()
-        service.start(self.core.backend.as_job(partial(self._call, job)), **job.start_options)
+        as_job = self.core.backend.as_job
+        options = with_limit_caller(job.start_options, as_job(self._find_rate_limit))
+        service.start(as_job(partial(self._call, job)), **options)
         return service
 
-    def run_job(self, function: object, timer: str | None, data: Any, due: datetime | None) -> Any:
+    def _find_rate_limit(self, function: Callable[[str | None], Any], key: str | None) -> Any:
+        backend = self.core.backend
+        with backend.flask.context(), removing_scoped_session(backend.given_sessions, backend.wait):
+            return backend.finish_job(function(key))
+
+    def run_job(
+        self,
+        function: object,
+        timer: str | None,
+        data: Any,
+        due: datetime | None,
+        concurrency_key: str | None,
+    ) -> Any:
         wanted = function, timer is not None
         job = next(
             (it for it in self.declared.values() if (it.function, it.is_handler) == wanted), None
@@ -108,8 +125,12 @@ class Jobs:
             self.core.outbox.flush([timer_digest(service.name, timer)])
             if (found := self.core.backend.wait(service.get(timer))) is None:
                 raise NotFound(f"the timer {timer!r} is not set; commit it first, or pass data=")
-            data, due = found.data, due or found.due
-        return self._call(job, service.local_run(timer, data, due), is_local=True)
+            data = found.data
+            due = due or found.due
+            if concurrency_key is None:
+                concurrency_key = found.concurrency_key
+        run = service.local_run(timer, data, due, concurrency_key=concurrency_key)
+        return self._call(job, run, is_local=True)
 
     def _call(self, job: Job, run: Any, is_local: bool = False) -> Any:
         backend = self.core.backend

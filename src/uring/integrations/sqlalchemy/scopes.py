@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, cast
 
@@ -78,6 +78,24 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
             registry.clear()
         else:
             registry.set(previous)
+
+
+@contextmanager
+def removing_scoped_session(sessions: Any, wait: Callable[[Any], object]) -> Iterator[None]:
+    """If the block begins to use the scoped session ``sessions``, remove it, as a request does."""
+    had_session = _has_session(sessions)
+    try:
+        yield
+    finally:
+        if not had_session and _has_session(sessions):
+            wait(sessions.remove())
+
+
+def _has_session(sessions: Any) -> bool:
+    try:
+        return hasattr(sessions, "registry") and bool(sessions.registry.has())
+    except (LookupError, RuntimeError):  # its scope is a request
+        return False
 
 
 def _also_in_nested_contexts(registry: Any, given: Any) -> AbstractContextManager[object]:

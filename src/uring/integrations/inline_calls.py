@@ -1,0 +1,70 @@
+"""Hands the calls of workers over to the test's own thread during ``uring_node.advance()``.
+
+Other threads could not see the data in the test's uncommitted transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from queue import Empty, SimpleQueue
+from threading import Lock
+from typing import TYPE_CHECKING, Any, Self, TypeVar
+
+if TYPE_CHECKING:
+    from uring.client.sync import Schedule, Timers
+
+T = TypeVar("T")
+STOP_POLL_SECONDS = 0.005
+
+
+class InlineCalls:
+    """A context manager that stops its ``services`` at the end, after making their last calls.
+
+    If ``raises_in_test`` is True, the test gets the error of a call, and the worker sees a success.
+    """
+
+    def __init__(self, *, raises_in_test: bool = False) -> None:
+        self.services: list[Schedule | Timers] = []
+        self._raises_in_test = raises_in_test
+        self._calls: SimpleQueue[tuple[Callable[[], Any], Future[Any]]] = SimpleQueue()
+        self._closing = Lock()
+        self._is_closed = False
+
+    def hand_over(self, function: Callable[..., T], *arguments: object) -> T:
+        """Wait until the test's thread has called ``function``, and return its result."""
+        outcome: Future[T] = Future()
+        with self._closing:
+            if self._is_closed:
+                raise RuntimeError("advance() has returned, so the test makes no more calls")
+            self._calls.put((partial(function, *arguments), outcome))
+        return outcome.result()
+
+    def call_next(self, timeout: float) -> None:
+        """Make the next call in this thread, if one arrives within ``timeout`` seconds."""
+        try:
+            call, outcome = self._calls.get(timeout=timeout)
+        except Empty:
+            return
+        try:
+            outcome.set_result(call())
+        except BaseException as error:
+            if self._raises_in_test:
+                outcome.set_result(None)
+                raise
+            outcome.set_exception(error)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        for each in self.services:
+            each.stop()
+        while any(each._core._is_running for each in self.services):
+            self.call_next(STOP_POLL_SECONDS)
+        # A service waits for its jobs, but not for a function that was passed as ``rate_limit``.
+        with self._closing:
+            self._is_closed = True
+        while not self._calls.empty():
+            self.call_next(0)
