@@ -60,3 +60,13 @@ def test_refused_sign_up_changes_no_timer(web: TestClient, uring_node: UringNode
     uring_node.advance(days=1)
     [message] = web.get("/tenants/acme").json()["messages"]
     assert message.endswith("08:00")
+
+
+def test_tenants_get_their_own_invitations(web: TestClient, uring_node: UringNode) -> None:
+    web.post("/tenants", json=ACME | {"name": "zeta"})
+    addresses = [f"guest{number}@example.org" for number in range(5)]
+    web.post("/tenants/acme/invitations", json={"addresses": addresses})
+    web.post("/tenants/zeta/invitations", json={"addresses": ["ada@example.org"]})
+    uring_node.advance(seconds=1)
+    assert len(web.get("/tenants/acme").json()["messages"]) == 5
+    assert web.get("/tenants/zeta").json()["messages"] == ["You have invited ada@example.org"]

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import time
+from typing import Annotated
 from zoneinfo import ZoneInfo
 
 from fastapi import FastAPI, HTTPException, Request
@@ -15,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from uring.errors import Unavailable
 
 from .database import Session, client, database, engine
-from .jobs import reports, trials
+from .jobs import invitations, reports, trials
 from .models import Message, Tenant
 
 TRIAL_SECONDS = 14 * 86400
@@ -33,6 +34,10 @@ class ReportTime(BaseModel):
 
 class SignUp(ReportTime):
     name: str = Field(pattern="^[a-z0-9-]{1,50}$")
+
+
+class Guests(BaseModel):
+    addresses: list[Annotated[str, Field(pattern="^[!-~]+@[!-~]+$", max_length=254)]]
 
 
 @asynccontextmanager
@@ -79,6 +84,19 @@ async def move_report(name: str, form: ReportTime) -> None:
     async with Session.begin() as session:
         await find(session, name)
         await reports.set(session, name, cron=form.cron, zone=form.zone)
+
+
+@app.post("/tenants/{name}/invitations", status_code=202)
+async def invite_guests(name: str, form: Guests) -> None:
+    async with Session.begin() as session:
+        await find(session, name)
+        await invitations.set_many(
+            session,
+            {
+                f"{name}/{address}": {"after": 0, "data": address, "concurrency_key": name}
+                for address in form.addresses
+            },
+        )
 
 
 @app.get("/tenants/{name}")

@@ -1,14 +1,15 @@
-"""The jobs.  Each tenant has a timer with its name in both sets."""
+"""The jobs.  In ``trials`` and ``reports``, each tenant has a timer with its name."""
 
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from uring.client.asyncio import Run
+from uring.client.asyncio import RateLimit, Run
 
-from .database import database
+from .database import client, database
 from .models import Message, Tenant
 
 trials = database.timers("trials")
 reports = database.timers("reports")
+invitations = database.timers("invitations")
 
 
 @trials.handler(retries=20, backoff=(1, 600))
@@ -23,3 +24,13 @@ async def expire(run: Run, session: AsyncSession) -> None:
 @reports.handler(retries=10, backoff=(1, 600))
 async def report(run: Run, session: AsyncSession) -> None:
     session.add(Message(tenant=run.timer, text=f"Your report for {run.due:%Y-%m-%d %H:%M}"))
+
+
+def mail_quota(tenant: str) -> RateLimit:
+    return client.rate_limit(f"mail/{tenant}", rate=20, burst=20)
+
+
+# Tenants take turns, so one that invites thousands of people delays nobody else.
+@invitations.handler(per_key=2, rate_limit=mail_quota, retries=10, backoff=(1, 600))
+async def invite(run: Run, session: AsyncSession) -> None:
+    session.add(Message(tenant=run.concurrency_key, text=f"You have invited {run.data}"))
