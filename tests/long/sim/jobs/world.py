@@ -91,8 +91,8 @@ class JobWorld(World):
             self.revision = change.revision
             if change.name[:1] == CLIENT:
                 values[change.name[1:].decode()] = change.kv and change.kv.value.decode()
-                is_marker = b"/full/" in change.name  # which a worker deletes by itself
-                if change.kv is None and change.previous.lease and not is_marker:
+                # Workers delete their other keys, such as a schedule's run key, by themselves.
+                if change.kv is None and change.previous.lease and b"/worker/" in change.name:
                     self.ended_leases.add(change.previous.lease)
         for key, value in values.items():
             if self.options.trace:
