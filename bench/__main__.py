@@ -5,6 +5,7 @@
     bench/run clients                                  all measurements of the Python clients
     bench/run timers                                   all measurements of timers
     bench/run jobs --baseline DIR --no-procrastinate   the short ones among them
+    bench/run tenants                                  those of concurrency keys and rate limits
 
 The clusters run at the same time.  In each round, every workload is measured with one cluster after
 the other.  The tables are written to the standard output.
@@ -35,6 +36,7 @@ from bench.report import Results, number, report
 from bench.timers.queues import QUEUE_PEERS, QUEUE_WORKLOADS, Queue, store_and_run
 from bench.timers.scenarios import SCENARIOS
 from bench.timers.stores import Store, UringStore, postgres_cpu_seconds
+from bench.timers.tenants import TENANT_WORKLOADS
 from bench.timers.workloads import TIMER_WORKLOADS, prepare
 from bench.uring import Uring
 from bench.workloads import LARGE, WORKLOADS, Figures, Settings, fill, number_of_keys
@@ -44,8 +46,9 @@ from tests.support.postgres import find_programs, running_postgres
 
 System = Uring | Etcd | ZooKeeper
 NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS | FLEET_WORKLOADS
-NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS, *TIMER_WORKLOADS, *QUEUE_WORKLOADS, *SCENARIOS)
-GROUPS = ("clients", "timers", "jobs")
+ALL_SCENARIOS = SCENARIOS | TENANT_WORKLOADS
+NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS, *TIMER_WORKLOADS, *QUEUE_WORKLOADS, *ALL_SCENARIOS)
+GROUPS = ("clients", "timers", "jobs", "tenants")
 
 
 def note(text: str) -> None:
@@ -89,7 +92,7 @@ def parse_options() -> argparse.Namespace:
         with_go = {name for name in with_go if not name.startswith("fleet-own")}
     left_out = {"snapshot", *(() if has_go() else with_go)}
     if options.baseline:  # which may have no timers
-        left_out.update(TIMER_WORKLOADS, QUEUE_WORKLOADS, SCENARIOS)
+        left_out.update(TIMER_WORKLOADS, QUEUE_WORKLOADS, ALL_SCENARIOS)
     names = options.workload or [name for name in NAMES if name not in left_out]
     if not has_go() and with_go & set(names):
         parser().error("etcd's client is missing (Debian: golang-go golang-etcd-server-dev)")
@@ -102,6 +105,9 @@ def parse_options() -> argparse.Namespace:
     options.of_timers = [name for name in TIMER_WORKLOADS if {name, "timers"} & set(names)]
     options.of_queues = [name for name in QUEUE_WORKLOADS if {name, "timers", "jobs"} & set(names)]
     options.of_scenarios = [name for name in SCENARIOS if {name, "timers", "jobs"} & set(names)]
+    options.of_scenarios += [
+        name for name in TENANT_WORKLOADS if {name, "timers", "tenants"} & set(names)
+    ]
     options.queue_peers = ("pgqueuer",) if options.no_procrastinate else QUEUE_PEERS
     options.uses_go = bool(with_go & set(names))
     options.no_etcd |= not (options.of_nodes or options.of_clients)
@@ -259,7 +265,10 @@ def measure_scenarios(own: list[Uring], options: argparse.Namespace, results: Re
     settings = Settings(options.keys, options.seconds, options.state_mb)
 
     def measure(workload: str, ordered: Sequence[UringStore], seed: int) -> Iterable[Figures]:
-        return (SCENARIOS[workload](store, settings) for store in ordered)
+        for store in ordered:
+            # A baseline may have no concurrency keys.
+            is_measured = workload in SCENARIOS or store is stores[0]
+            yield ALL_SCENARIOS[workload](store, settings) if is_measured else {}
 
     with ExitStack() as stack:
         stores = [stack.enter_context(closing(UringStore(each))) for each in own]

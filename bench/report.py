@@ -42,6 +42,16 @@ METRICS = {
     "plain_set_ms": "Median time of the client's set, in ms",
     "outbox_set_ms": "Median time that a set through the outbox adds to a transaction, in ms",
     "outbox_growth": "Time that a set through the outbox adds, compared with the client's set",
+    "other_p99_ms": "99th percentile of the delay of other keys beside a backlog, in ms",
+    "other_late_p99_ms": "The same with workers that start after the backlog has formed, in ms",
+    "busy_rate": "Jobs per second of a key whose limit allows 40",
+    "blocked_writes": "Writes while all jobs of a key block",
+    "turn_spread": "Largest difference between the finished timers of two keys",
+    "keys_growth": "Peak memory of a worker while keys are stored, compared with 1,000 keys",
+    "keys_late_growth": "Peak memory of a worker that starts later, compared with 1,000 keys",
+    "limited_seconds": "Seconds to finish a backlog at 100 per second",
+    "limited_attempts": "Attempts for each timer under a rate limit",
+    "raise_seconds": "Seconds until a raised rate limit takes effect",
     "job_rate": "Jobs per second",
     "store_rate": "Jobs stored per second, in bulk",
     "store_cpu_us": "CPU time of servers and client for storing a job, in microseconds",
@@ -53,6 +63,8 @@ METRICS = {
     "idle_cpu_growth": "Processor time of an idle worker, compared with 1,000 timers",
     "memory_growth": "Peak memory of a worker, compared with 1,000 timers",
 }
+GOOD_AT_ZERO = {"blocked_writes", "turn_spread"}
+"""The metrics that are shown even if they are always 0."""
 
 
 def number(value: float) -> str:
@@ -99,7 +111,7 @@ def table(results: Results, metric: str, peers: Collection[str]) -> str:
             system: [each[metric] for each in rounds.get(workload, []) if metric in each]
             for system, rounds in results.items()
         }
-        if any(map(any, values.values())):
+        if any(map(len if metric in GOOD_AT_ZERO else any, values.values())):
             columns = values | _ratios(values, metric, peers)
             head = ["", *columns]
             rows.append([workload, *map(spread, columns.values())])

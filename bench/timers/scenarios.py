@@ -19,7 +19,7 @@ MANY_WORKERS = 16
 POLL_SECONDS = 0.1
 
 
-def _new_set() -> str:
+def new_set() -> str:
     return uuid4().hex[:8]
 
 
@@ -45,7 +45,7 @@ def _wait_for_starts(workers: Workers, count: int) -> list[float]:
 def steady_cpu(store: UringStore, settings: Settings) -> Figures:
     """Measure the CPU time of the nodes and one worker for timers that are due one by one."""
     offsets = [number / RATE for number in range(max(1, round(RATE * settings.seconds)))]
-    with running(store, _new_set(), 1, "asyncio") as workers:
+    with running(store, new_set(), 1, "asyncio") as workers:
         figures = run_timers(workers, offsets, lead=1)
     return {name: figures[name] for name in ("timer_cpu_us", "worker_cpu_us", "delay_p99_ms")}
 
@@ -61,8 +61,8 @@ def _probe_p90_ms(store: UringStore, timers: str, seconds: float) -> float:
 def full_worker(store: UringStore, settings: Settings) -> Figures:
     """Compare an idle worker beside one whose slots are all blocked with an idle worker alone."""
     seconds = settings.seconds / 2
-    alone = _probe_p90_ms(store, _new_set(), seconds)
-    timers = _new_set()
+    alone = _probe_p90_ms(store, new_set(), seconds)
+    timers = new_set()
     with running(store, timers, 1, "asyncio") as full:
         store.add_blocking(timers, CONCURRENCY)
         _wait_for_starts(full, CONCURRENCY)
@@ -75,7 +75,7 @@ def _work_off(store: UringStore, count: int, settings: Settings) -> tuple[float,
 
     The jobs block until all workers have started.  A write has failed if it has no revision.
     """
-    timers = _new_set()
+    timers = new_set()
     jobs = backlog(settings.keys) + MANY_WORKERS * CONCURRENCY
     with running(store, timers, count, "asyncio") as workers:
         store.add_blocking(timers, jobs)
@@ -112,7 +112,7 @@ def outbox(store: UringStore, settings: Settings) -> Figures:
     """Compare the time that a set adds to a SQLAlchemy transaction with the client's set."""
     with running_postgres("fsync=on") as server:
         url = server.url.replace("postgresql:", "postgresql+psycopg:")
-        plain, added = _requests(store, "outbox", _new_set(), settings.seconds / 2, url)
+        plain, added = _requests(store, "outbox", new_set(), settings.seconds / 2, url)
     return {
         "plain_set_ms": plain * 1000,
         "outbox_set_ms": added * 1000,

@@ -14,6 +14,7 @@ from bench.cluster import cpu_seconds_of, fetch
 from bench.timers.worker import BLOCKING
 from bench.uring import Uring
 from tests.support.postgres import Postgres
+from uring.batching import batched
 from uring.client.sync import Client
 from uring.recipes.timers import Keys
 
@@ -71,9 +72,16 @@ class UringStore:
         self._client.close()
 
     def add(self, timers: str, times: Sequence[float]) -> None:
-        for first in range(0, len(times), self._BATCH):
-            dues = (datetime.fromtimestamp(it, UTC) for it in times[first : first + self._BATCH])
-            self._client.timers(timers).set_many({os.urandom(12).hex(): {"at": it} for it in dues})
+        self.add_keyed(timers, [(None, each) for each in times])
+
+    def add_keyed(self, timers: str, dues: Sequence[tuple[str | None, float]]) -> None:
+        """Add a timer with a new name for each concurrency key and due time."""
+        for batch in batched(dues, self._BATCH):
+            arguments = (
+                {"at": datetime.fromtimestamp(due, UTC), "concurrency_key": key}
+                for key, due in batch
+            )
+            self._client.timers(timers).set_many({os.urandom(12).hex(): it for it in arguments})
 
     def add_blocking(self, timers: str, count: int) -> None:
         """Add timers that are due immediately, and whose jobs wait until they are released."""

@@ -8,7 +8,8 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import NamedTuple
+from functools import partial
+from typing import Any, NamedTuple
 
 from attrs import frozen
 
@@ -32,7 +33,8 @@ WAIT_SECONDS = 600
 class Usage(NamedTuple):
     cpu_seconds: float
     megabytes: float
-    delays: list[float]
+    delays: list[Any]
+    """In seconds.  :mod:`bench.timers.tenant_worker` reports whole attempts instead."""
 
 
 @frozen
@@ -62,28 +64,37 @@ class Workers:
                 raise ClusterFailed(f"{self.store.name}: {what} took more than {WAIT_SECONDS} s")
             time.sleep(0.05)
 
+    def wait_until_joined(self) -> None:
+        has_joined = partial(self.store.has_joined, self.timers)
+        self.wait_for("joining", lambda: all(has_joined(it.pid) for it in self.processes))
+
 
 @contextmanager
-def running(store: Store, timers: str, count: int = 0, library: str = "") -> Iterator[Workers]:
-    """Run workers, by default as many and of the kind that is usual for the store."""
-    library = library or store.library
-    command = [sys.executable, "-m", "bench.timers.worker", library, store.address, timers]
+def spawned(store: Store, timers: str, count: int, *program: str) -> Iterator[Workers]:
+    """Run ``count`` processes of a module with its arguments."""
+    command = [sys.executable, "-m", *program]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
     workers = Workers(store, timers, [])
     with ExitStack() as stack:
-        for _ in range(count or store.workers):
+        for _ in range(count):
             process = subprocess.Popen(command, cwd=ROOT, env=store.environment(), **pipes)
             workers.processes.append(stack.enter_context(process))
             stack.callback(process.kill)
         workers.usage()
-        workers.wait_for(
-            "joining", lambda: all(store.has_joined(timers, it.pid) for it in workers.processes)
-        )
         yield workers
         for process in workers.processes:
             process.stdin.close()  # it leaves, so that the next workers have all shares
         for process in workers.processes:
             process.wait(WAIT_SECONDS)
+
+
+@contextmanager
+def running(store: Store, timers: str, count: int = 0, library: str = "") -> Iterator[Workers]:
+    """Run workers, by default as many and of the kind that is usual for the store."""
+    program = ("bench.timers.worker", library or store.library, store.address, timers)
+    with spawned(store, timers, count or store.workers, *program) as workers:
+        workers.wait_until_joined()
+        yield workers
 
 
 def prepare(store: Store, keys: int) -> None:

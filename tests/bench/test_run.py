@@ -104,6 +104,16 @@ class RunTests(TestCase):
             self.assertRegex(output, rf"\| timers-{workload}( \| [0-9.,]+){{2}} \|")
 
     @slow
+    async def test_limits_for_each_tenant_are_measured(self) -> None:
+        output, errors, code = await self.bench(
+            "tenants", "--rounds=1", "--seconds=0.2", "--keys=1000"
+        )
+        self.assertEqual(code, 0, errors)
+        for workload in ("backlog", "busy", "turns", "keys", "limited", "raised"):
+            self.assertRegex(output, rf"\| timers-{workload} \| [0-9.,]+ \|\n")
+        self.assertIn("Writes while all jobs of a key block", output)
+
+    @slow
     async def test_second_snapshot(self) -> None:
         """A second round would fail after the first one has taken minutes."""
         _, errors, code = await self.bench("snapshot")
