@@ -2,8 +2,13 @@
 
 from itertools import pairwise
 
+from twisted.internet.defer import Deferred
+
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.selection import slow
+from uring.client.jobs.timers.grants import LOOKUPS_MAX
+
+HANG = object()
 
 
 class RateLimitedTimerTests(KeyedTestCase):
@@ -11,6 +16,7 @@ class RateLimitedTimerTests(KeyedTestCase):
         super().setUp()
         self.rates = {}
         self.lookups = 0
+        self.hanging = []
 
     def limited_worker(self, seconds=0.0, is_shared=False, **options):
         process = self.process()
@@ -18,8 +24,11 @@ class RateLimitedTimerTests(KeyedTestCase):
         def rate_limit(key):
             self.lookups += 1
             rate = self.rates.get(key)
-            if isinstance(rate, Exception):
+            if isinstance(rate, BaseException):
                 raise rate
+            if rate is HANG:
+                self.hanging.append(Deferred())
+                return self.hanging[-1]
             return rate and process.client.rate_limit("crm" if is_shared else f"crm/{key}", rate)
 
         timers = process.client.timers("set", ttl=2)
@@ -114,6 +123,50 @@ class RateLimitedTimerTests(KeyedTestCase):
         self.clock.run_for(15)
         self.assertEqual([(it.name, it.run.attempt) for it in self.starts[1:]], [("x/0000", 1)])
         self.assertEqual(worker.client.health().problems, [])
+
+    def test_function_that_exits_is_reported_and_called_again(self):
+        self.rates["x"] = SystemExit(3)
+        self.fill("x", 1)
+        worker = self.limited_worker()
+        self.clock.run_for(5)
+        self.assertIn("'x': SystemExit", str(worker.client.health().problems))
+        del self.rates["x"]
+        self.clock.run_for(5)
+        self.assertEqual(self.names(), ["x/0000"])
+
+    def test_hanging_function_delays_only_its_key_and_is_reported(self):
+        self.rates["x"] = HANG
+        self.fill("x", 2)
+        self.fill("y", 1, after=0.5)
+        worker = self.limited_worker(concurrency=1)
+        self.clock.run_for(12)
+        self.assertEqual(self.names(), ["y/0000"])
+        self.assertIn("does not return for the key 'x'", str(worker.client.health().problems))
+        del self.rates["x"]
+        self.hanging.pop().callback(None)
+        self.clock.run_for(1)
+        self.assertEqual(self.names(), ["y/0000", "x/0000", "x/0001"])
+
+    def test_function_is_not_called_for_a_key_while_it_hangs_for_that_key(self):
+        self.rates["x"] = 0.001
+        self.fill("x", 3)
+        self.limited_worker()
+        self.clock.run_for(1)
+        self.rates["x"] = HANG
+        self.clock.run_for(30)
+        self.assertEqual(len(self.hanging), 1)
+        self.rates["x"] = 100
+        self.hanging.pop().errback(OSError())
+        self.clock.run_for(5)
+        self.assertEqual(len(self.starts), 3)
+
+    def test_number_of_hanging_calls_is_limited(self):
+        for number in range(30):
+            self.rates[f"k{number}"] = HANG
+            self.fill(f"k{number}", 1)
+        self.limited_worker(concurrency=2)
+        self.clock.run_for(30)
+        self.assertEqual(len(self.hanging), 2 + LOOKUPS_MAX)
 
     def test_function_may_be_asynchronous_but_must_return_a_limit(self):
         async def rate_limit(key):

@@ -35,7 +35,9 @@ if TYPE_CHECKING:
 REVIEW_SECONDS = 2.0
 """How often the limits of waiting timers are looked up again."""
 LOOKUPS_MAX = 8
-"""How many of these lookups run concurrently."""
+"""How many of these lookups run concurrently, and how many slow ones may run without a place."""
+PLACE_SECONDS = 0.5
+"""For how long a timer keeps its place while its limit is being looked up."""
 AHEAD_SECONDS = 0.1
 """A line asks for the grants of this many seconds at a time, to hide the round trips."""
 OUTAGE_SECONDS = 5.0
@@ -76,6 +78,8 @@ class Grants:
         self._source = source
         self._held: Counter[str | None] = Counter()
         """For each key, the number of timers that were passed to :meth:`request`."""
+        self._slow_keys: set[str | None] = set()
+        """The keys whose timers have given their places up until their limits are known."""
         self._lines: dict[Hashable, _Line] = {}
         self._changed_lines: dict[_Line, None] = {}
         self._ready: deque[tuple[Due, _Grant | None]] = deque()
@@ -180,7 +184,7 @@ class Grants:
             await _refund(expired)
         key = due.concurrency_key
         if key not in self._lookup.cached:
-            await self._lookup.load(key)
+            await self._load_limit(key)
             self._source.refresh(key)
         limit = self._lookup.cached[key]
         if limit is None:
@@ -193,6 +197,23 @@ class Grants:
         line = self._lines.setdefault(limit._identity, _Line(limit))
         line.timers.append(due)
         self._changed_lines[line] = None
+
+    async def _load_limit(self, key: str | None) -> None:
+        timer = self._runtime.call_later(PLACE_SECONDS, partial(self._give_place_up, key))
+        try:
+            await self._lookup.load(key)
+        finally:
+            timer.cancel()
+            if key in self._slow_keys:
+                self._slow_keys.remove(key)
+                self.places += 1
+
+    def _give_place_up(self, key: str | None) -> None:
+        """A function that hangs for one key must not keep the other keys from running."""
+        if key not in self._slow_keys and len(self._slow_keys) < LOOKUPS_MAX:
+            self._slow_keys.add(key)
+            self.places -= 1
+            self._source.on_news()
 
     async def _acquire(self, limit: RateLimit, wait: float) -> _Grant:
         slot = await limit._acquire(1, wait)
@@ -262,7 +283,8 @@ class Grants:
         lookup = self._lookup
         waiting = {due.concurrency_key: None for it in self._lines.values() for due in it.timers}
         lookup.cached = {key: limit for key, limit in lookup.cached.items() if key in waiting}
-        for keys in batched(list(waiting), LOOKUPS_MAX):
+        idle = [key for key in waiting if key not in lookup.pending]
+        for keys in batched(idle, LOOKUPS_MAX):
             tasks = [self._runtime.start(lookup.load(key)) for key in keys]
             for task in tasks:  # one that hangs must not hold up the other keys for good
                 await task.wait(REVIEW_SECONDS)

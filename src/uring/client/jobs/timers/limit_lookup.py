@@ -33,6 +33,8 @@ class LimitLookup:
         in_thread: InThread,
     ) -> None:
         self.cached: dict[str | None, RateLimit | None] = {}
+        self.pending: set[str | None] = set()
+        """The keys for which the function has not returned yet."""
         self._context = context
         self._runtime = context.runtime
         self._subject = f"the rate_limit function of {title}"
@@ -50,7 +52,9 @@ class LimitLookup:
     async def _call(self, function: Callable[[Any], Any], key: str | None) -> RateLimit | None:
         runtime = self._runtime
         delay = Problem(self._context, self._subject)
-        timer = runtime.call_later(SLOW_SECONDS, partial(delay.report, "does not return"))
+        report_delay = partial(delay.report, f"does not return for the key {key!r}")
+        timer = runtime.call_later(SLOW_SECONDS, report_delay)
+        self.pending.add(key)
         try:
             if runtime.has_blocking_work:
                 result = await runtime.to_thread(partial(function, key), self._in_thread)
@@ -59,10 +63,11 @@ class LimitLookup:
             return check_rate_limit(runtime, "it must return None, or", result)
         except runtime.Cancelled:
             raise
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             self._failure.report(f"has failed for the key {key!r}: {describe_error(error)}")
             raise LookupFailed from error
         finally:
+            self.pending.discard(key)
             timer.cancel()
             delay.resolve()
 
