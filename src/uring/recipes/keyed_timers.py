@@ -56,6 +56,10 @@ class KeyedIndex:
         """Return the end of the range that has a key's timers before ``time``."""
         return f"{self.due_of(concurrency_key)}{time:0{TIME_DIGITS}}"
 
+    def due_end(self, concurrency_key: str) -> str:
+        """Return a key after all timers of a concurrency key, and before those of the next."""
+        return f"{self.due_of(concurrency_key)}:"
+
     def due_key(self, position: Position) -> str:
         return f"{self.due_before(position.concurrency_key, position.time)}/{position.name}"
 

@@ -8,9 +8,11 @@ from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from tests.selection import slow
 from uring.client import Snooze, delete_op
+from uring.client.jobs.timers import backlogs
 from uring.client.jobs.timers.backlogs import KEY_PAGE, SCAN_PAGE
 from uring.client.jobs.timers.changes import as_operations
 from uring.keyspace.commands import Compact
+from uring.recipes.keyed_timers import PERIOD_MS
 from uring.recipes.timers import Record
 
 
@@ -151,6 +153,25 @@ class FairnessTests(KeyedTestCase):
         self.set("plain", after=0)
         self.clock.run_for(0.5)
         self.assertEqual(self.runs_by_key().keys(), {"busy", "early", "late", None})
+
+    def test_new_worker_skips_a_backlog_that_has_grown_for_hours(self):
+        self.patch(backlogs, "SCAN_PAGE", 5)
+        old = {
+            f"m/{number:04}": {"after": number * PERIOD_MS / 1000, "concurrency_key": "m"}
+            for number in range(300)
+        }
+        self.done(self.timers.set_many(old))
+        for key in ("a", "m.", "m0", "z"):
+            self.fill(key, 7, after=3000)
+        self.fill("future", 7, after=3030)
+        self.clock.run_for(3000)
+        process = self.process(delay=lambda: 0.01)
+        process.client.timers("set").start(self.job(process), per_key=1)
+        self.clock.run_for(0.5)
+        self.assertEqual(self.runs_by_key().keys(), {"a", "m", "m.", "m0", "z"})
+        self.clock.run_for(35)
+        self.assertEqual([it for it in self.names() if it in old], list(old))
+        self.assertEqual((len(self.starts), self.stored()), (335, []))
 
     def test_backlog_without_keys_does_not_delay_a_key(self):
         self.set_many([f"plain/{number}" for number in range(100)], 0)

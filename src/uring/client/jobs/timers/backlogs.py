@@ -3,14 +3,21 @@
 A scan of the index by time finds the keys whose timers are due soon, and a watch reports all later
 changes.  Timers in the distant future take no memory.  Of a large backlog, only the first timers
 are kept: the scan skips the rest, which is read from the index by key as the backlog shrinks.
+
+That scan must still visit each period of a backlog, and one that has grown for hours has thousands.
+So while it is behind, a second scan goes through the index by key, where a backlog of any age is
+skipped in one step.  That one must visit the keys with only future timers instead.  The worker has
+caught up as soon as either scan has ended.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from uring.client.errors import RETRY_SECONDS, InvalidValue
@@ -47,6 +54,13 @@ class _Event(NamedTuple):
     revision: int
 
 
+class _KeyScan(NamedTuple):
+    """The progress of a scan of the index by key, which finds all timers before ``horizon``."""
+
+    horizon: int
+    cursor: str | None = None
+
+
 class Backlogs:
     """``on_change`` is called for a changed backlog, and with True if another worker has started
     one of its timers.  ``on_news`` is called once the changes of a transaction or read are applied.
@@ -77,6 +91,7 @@ class Backlogs:
         self._scanned = 0
         """The start of the first period that has timers which the scan has not seen."""
         self._cursor: str | None = None
+        self._key_scan: _KeyScan | None = None
         self._touched: dict[Backlog, bool] = {}
         self._unread: dict[Backlog, None] = {}
         self._during_read: dict[str, _Event] | None = None
@@ -153,6 +168,7 @@ class Backlogs:
         self._unread.clear()
         self._scanned = 0
         self._cursor = None
+        self._key_scan = None
         self.is_behind = True
         for backlog in forgotten:
             self._on_change(Backlog(backlog.key), False)
@@ -263,17 +279,20 @@ class Backlogs:
     def _set_behind(self, is_behind: bool) -> None:
         if is_behind != self.is_behind:
             self.is_behind = is_behind
+            self._key_scan = None
             self._touched = dict.fromkeys(self.by_key.values(), False)
             self._publish()
 
     async def _read(self) -> None:
-        """Read the next page of the scan and of some keys, and then repeat the watch's changes."""
+        """Read the next page of the scans and of some keys, and then repeat the watch's changes."""
         backlogs = list(islice(self._unread, READS_MAX))
         for backlog in backlogs:
             del self._unread[backlog]
         reads = [self._read_key(each) for each in backlogs if self._needs_read(each)]
         if self._scanned < self._horizon:
             reads.append(self._read_by_time())
+        if self.is_behind and self._cursor is not None:
+            reads.append(self._read_by_key(self._key_scan or _KeyScan(self._horizon)))
         events: dict[str, _Event] = {}
         self._during_read = events
         tasks = [self._runtime.start(each) for each in reads]
@@ -305,17 +324,46 @@ class Backlogs:
         if self.by_key.get(backlog.key) is not backlog:
             return
         self._touch(backlog.key)
-        if backlog.last != last:  # the page does not continue what is known now
-            return
-        end = self._index.due_before(backlog.key, self._horizon)
-        if page.cursor and page.items[-1].key < end:
-            backlog.keep_until(page.items[-1].key)
+        if backlog.last == last:  # or the page does not continue what is known now
+            self._add_entries(backlog, page.items, has_more=page.cursor is not None)
+
+    def _add_entries(self, backlog: Backlog, items: Sequence[Item], has_more: bool) -> None:
+        """Add entries of the index by key that leave no gap after the known ones."""
+        if has_more and items[-1].key < self._index.due_before(backlog.key, self._horizon):
+            backlog.keep_until(items[-1].key)
         else:
             backlog.last = None
         backlog.complete_until = self._horizon
-        for item in page.items:
+        for item in items:
             if position := self._parse(item.key):
                 self._change_entry(item.key, _Event(position, item.value, item.revision))
+
+    async def _read_by_key(self, scan: _KeyScan) -> Callable[[], None]:
+        page = await self._context.calls.page(self._index.due, scan.cursor, SCAN_PAGE)
+        return partial(self._add_key_scan_page, scan, page)
+
+    def _add_key_scan_page(self, scan: _KeyScan, page: Page) -> None:
+        """The next page begins with a new key, so each page has the first timers of its keys."""
+        cursor = page.cursor
+        start = 0
+        while start < len(page.items):
+            if (first := self._parse(page.items[start].key)) is None:
+                start += 1
+                continue
+            end_key = self._index.due_end(first.concurrency_key)
+            end = bisect_left(page.items, end_key, start, key=attrgetter("key"))
+            is_cut_off = page.cursor is not None and end == len(page.items)
+            if is_cut_off:
+                cursor = cursor_after(end_key)
+            if first.time < self._horizon:
+                items = page.items[start : min(end, start + KEY_PAGE)]
+                has_more = is_cut_off or start + KEY_PAGE < end
+                self._add_entries(self._touch(first.concurrency_key), items, has_more)
+            start = end
+        self._key_scan = None if cursor is None else scan._replace(cursor=cursor)
+        if cursor is None and self._scanned < scan.horizon:
+            self._scanned = scan.horizon
+            self._cursor = None
 
     async def _read_by_time(self) -> Callable[[], None]:
         index = self._index
