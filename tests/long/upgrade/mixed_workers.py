@@ -1,4 +1,7 @@
-"""Workers of 0.4.1, 0.5.1 and this checkout share a set of timers, and are killed in turn."""
+"""Workers of 0.4.1, 0.5.1 and this checkout share a set of timers, and are killed in turn.
+
+In the scenario ``keyed``, 0.5.1 sets, cancels and recovers timers that have concurrency keys.
+"""
 
 import random
 import sys
@@ -11,6 +14,7 @@ from pathlib import Path
 from tests.long.deployment import run_deployed
 from tests.long.runner import Parser, none_of
 from tests.long.upgrade import killed_worker
+from tests.long.upgrade.keyed_timers import change_keyed_timers
 from tests.long.upgrade.killed_worker import EVENTS, TIMERS
 from tests.long.upgrade.programs import CURRENT, install_release
 from tests.support.programs import environment_for
@@ -104,7 +108,7 @@ def check_repetitions(began, killed, labels):
 
 
 def main():
-    parser = Parser(__doc__)
+    parser = Parser(__doc__, ["mixed-workers", "keyed"])
     parser.add_argument("--seconds", type=int, default=25, help="the duration of the kills")
     parser.add_argument(
         "--environments",
@@ -116,7 +120,13 @@ def main():
     pythons = {"new": CURRENT}
     for label, commit in COMMITS.items():
         pythons[label] = install_release(commit, asked.environments.absolute() / commit)
-    run_deployed(["mixed-workers"], lambda _, site: share_timers(site, pythons, asked.seconds))
+
+    def checks(scenario, site):
+        if scenario == "keyed":
+            return change_keyed_timers(site, pythons["0.5.1"])
+        return share_timers(site, pythons, asked.seconds)
+
+    run_deployed(asked.scenarios, checks)
 
 
 if __name__ == "__main__":
