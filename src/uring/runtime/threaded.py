@@ -112,18 +112,26 @@ class _Task:
 
     def step(self) -> None:
         must_cancel, self._must_cancel, self._awaited = self._must_cancel, False, None
+        result = None
+        failure = None
         try:
             awaited = self._steps.throw(_Cancelled()) if must_cancel else self._steps.send(None)
         except StopIteration as end:
-            self._ended(end.value, None)
+            result = end.value
         except BaseException as error:
-            self._ended(None, error)
+            failure = error
         else:
             self._awaited = awaited
             awaited.add_done_callback(lambda _: self.loop.call_soon(self.step))
             if self._must_cancel:
                 self._must_cancel = False
                 awaited.cancel()
+            return
+        # In an except clause, its exception would become the context of any that is logged.
+        try:
+            self._ended(result, failure)
+        finally:
+            del result, failure  # an error's traceback refers to this frame
 
 
 class _ThreadedNetwork(SocketNetwork):

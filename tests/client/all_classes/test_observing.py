@@ -57,6 +57,17 @@ class HookTests:
         self.assertFalse(called.is_set())
         self.flushLoggedErrors(RuntimeError)
 
+    def test_logged_failure_keeps_the_exception_that_led_to_it(self):
+        error = OSError("cannot deliver")
+        error.__context__ = ConnectionResetError()
+
+        def job(run):
+            raise error
+
+        self.assertEqual(self.run_timer(job).outcome, "failed")
+        self.flushLoggedErrors(OSError)
+        self.assertIsInstance(error.__context__, ConnectionResetError)
+
     def test_log_filter_adds_the_run_to_records_of_the_job(self):
         def record():
             made = logging.makeLogRecord({})
