@@ -4,6 +4,8 @@ The run covers schedules, locks and elections, and has these scenarios for timer
 
 - ``timers``: each of 20,000 timers must take effect once. The ``--timers`` and ``--rate`` options
   set the number and rate of timers.
+- ``keyed_timers``: workers of all three clients share timers that have concurrency keys. No key
+  may exceed ``per_key``, no timer may be lost, and no slot may stay taken.
 - ``slow_waiting``, ``slow_refused``, ``fast_waiting`` and ``fast_refused``: eight processes share a
   rate limit of 5 or 100 calls per second, and attempt ten times that rate. The processes and the
   leader are killed repeatedly. The permitted calls must reach 90 % of the limit and never exceed

@@ -15,6 +15,7 @@ from itertools import cycle, pairwise
 
 from tests.long.deployment import run_deployed
 from tests.long.recipes import rate_limits, start_worker, wait_ready
+from tests.long.recipes.keyed_timers import keyed_timers
 from tests.long.recipes.timers import timers
 from tests.long.runner import Parser, spread
 from tests.support.programs import paused, python
@@ -214,7 +215,7 @@ def election(site, given):
 
 
 def main():
-    scenarios = faults, locks, restore, many, many_asyncio, election, timers
+    scenarios = faults, locks, restore, many, many_asyncio, election, timers, keyed_timers
     runs = {each.__name__: each for each in (*scenarios, *rate_limits.SCENARIOS)}
     parser = Parser(__doc__, runs)
     parser.add_argument("--kills", type=int, default=200, help="signals, at least 20")
@@ -229,6 +230,7 @@ def main():
     parser.add_argument("--timers", type=int, default=20_000, help="timers: their number")
     parser.add_argument("--rate", type=int, default=200, help="timers: how many are due a second")
     parser.add_argument("--seconds", type=int, default=40, help="the duration of calls at a limit")
+    parser.add_argument("--minutes", type=float, default=2, help="keyed_timers: the duration")
     given = parser.parse_args()
     run_deployed(given.scenarios, lambda name, site: runs[name](site, given))
 

@@ -112,14 +112,14 @@ class Application:
 class Faults:
     """The workers, and what was done to them and to the leader."""
 
-    def __init__(self, site):
+    def __init__(self, site, workers):
         self.site = site
-        self.workers = [start_worker(site, "timers") for _ in range(WORKERS)]
+        self.workers = workers
         self.killed, self.paused = set(), set()
         self.of_leader = {"killed": [], "paused": []}
         pause_leader = partial(site.pause_leader, LEADER_PAUSE_SECONDS)
         self._leader_faults = cycle([("killed", site.kill_leader), ("paused", pause_leader)])
-        wait_until(lambda: len(self._processes(KEYS.worker)) == WORKERS)
+        wait_until(lambda: len(self._processes(KEYS.worker)) == len(workers))
 
     def _processes(self, prefix):
         """Return those that have a worker's key, or a claim."""
@@ -146,7 +146,8 @@ class Faults:
 
 def timers(site, given):
     """Run timers, and change some of them, while workers and the leader are killed and paused."""
-    app, faults = Application(site.client), Faults(site)
+    app = Application(site.client)
+    faults = Faults(site, [start_worker(site, "timers") for _ in range(WORKERS)])
     end = time.time() + given.timers / given.rate
     with ThreadPoolExecutor() as threads:
         setting = threads.submit(app.set_all, given.timers, given.rate)
