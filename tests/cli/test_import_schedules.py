@@ -11,6 +11,7 @@ from tests.support.memory_cluster import MemoryCluster
 from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
+from uring.recipes.keyed_timers import SlotInfo
 from uring.recipes.timers import ClaimInfo
 
 
@@ -84,6 +85,16 @@ class ScheduleTransferTests(SchedulesTestCase):
         foreign = {"timers/mine/due/x": "text", "timers/mine/timer/x": "{}"}
         self.assertEqual(self.import_keys(exported | foreign).stored, len(whole | foreign))
         self.assertEqual(self.stored(), whole | foreign)
+
+    def test_keyed_timers_get_their_indexes_and_no_slots(self):
+        whole = {}
+        for number in range(100):
+            whole |= timer_keys("mail", str(number), 60, error="OSError", concurrency_key="a/b")
+        stale = timer_keys("mail", "gone", 1, concurrency_key="a/b")
+        del stale["timers/mail/timer/gone"]
+        stale["timers/mail/keyed/slot/a%2Fb/0"] = SlotInfo("0", 1).encode()
+        self.import_keys({key: it for key, it in whole.items() if "/timer/" in key} | stale)
+        self.assertEqual(self.stored(), whole)
 
     def test_timers_that_exist(self):
         """A timer is kept.  One whose former run goes on enters the index when that has ended."""

@@ -100,6 +100,18 @@ class OwnerTests(KeyspaceTestCase):
         self.assertTrue(other.mod_revision < worker.create_revision < run.create_revision)
         self.assertEqual(self.item(timers.run + "other"), other)
 
+    def test_running_timer_keeps_its_slot(self):
+        """Workers free a slot that is older than its worker's key and than its claim."""
+        timers = Keys("mail")
+        claim = ClaimInfo("id", 1, "host 1", 0, concurrency_key="tenant/7")
+        slot = timers.slot_key(claim)
+        self.apply(Grant(5000), put(timers.worker_key(1), "", 1))
+        self.apply(put(timers.run + "a", claim.encode()), put(slot, "value"))
+        renew_state(self.state, self.state, NOW)
+        run = self.item(timers.run + "a")
+        self.assertEqual(self.item(slot).create_revision, run.create_revision)
+        self.assertEqual(self.item(slot).value, b"value")
+
     def test_ending_lease(self):
         """A lease whose keys are being deleted has no holder any more."""
         lease = self.one(Grant(5000))

@@ -26,7 +26,7 @@ from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load,
 from uring.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
 from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
 from uring.recipes.partitions import kind_of
-from uring.recipes.timers import ClaimInfo
+from uring.recipes.timers import ClaimInfo, Keys
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
@@ -92,11 +92,19 @@ class _Replacement:
     def claim_again(self, item: KeyValue) -> None:
         """Create the claim of a timer anew, so that its old token is refused.
 
-        The claim is then newer than the key of its worker again, and lasts as long as that.
+        The claim is then newer than the key of its worker again, and lasts as long as that.  So
+        does its slot, which must have the revision of the claim.
         """
-        if ClaimInfo.decode(item.value) is not None:
-            self._delete(item.name)
-            self._put(item.name, item.value)
+        if (claim := ClaimInfo.decode(item.value)) is None:
+            return
+        self._delete(item.name)
+        set_name = item.key.split(b"/")[1].decode(errors="replace")
+        if (slot := Keys(set_name).slot_key(claim)) is not None:
+            name = CLIENT + slot.encode()
+            if (record := self._transaction.get(name)) is not None:
+                self._delete(name)
+                keys.put(self._transaction, Put(name, KeyValue(name, record).value), self.batch)
+        self._put(item.name, item.value)
 
     def reserve_partitions(self, found: Partitions) -> None:
         """Let the partitions of each worker wait, as they do for a worker that was stopped.

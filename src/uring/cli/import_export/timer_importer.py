@@ -12,22 +12,27 @@ from attrs import define, field
 
 from uring.cli.import_export.file_format import Record
 from uring.client.base import BaseClient
+from uring.client.jobs.timers.changes import OPERATIONS_MAX
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_to_json
-from uring.keyspace.limits import TXN_OPERATIONS_MAX
 from uring.recipes import timers
+from uring.recipes.keyed_timers import SlotInfo
+from uring.recipes.stored_json import Stored
 
-TIMERS_MAX = TXN_OPERATIONS_MAX // 3
-"""A timer has up to three keys."""
+TIMERS_MAX = OPERATIONS_MAX // 4
+"""A timer has up to four keys."""
 CHARACTERS_MAX = 128 * 1024
 """With the last timer, the indexes and the comparisons, this fits into a request."""
 
-_KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|due|failed|run)/(.+)")
-_INDEXES: dict[str, type[timers.Entry | timers.Failure | timers.ClaimInfo]] = {
+_INDEXES: dict[str, type[Stored]] = {
     "due": timers.Entry,
     "failed": timers.Failure,
     "run": timers.ClaimInfo,
+    "keyed/due": timers.Entry,
+    "keyed-by-time": timers.Entry,
+    "keyed/slot": SlotInfo,
 }
+_KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|{'|'.join(_INDEXES)})/(.+)")
 
 
 @define
