@@ -142,8 +142,9 @@ _FINDINGS = {
         "Find out where the job is stuck. To stop a hung thread, you must kill its process.",
     ),
     Kind.OVERDUE: (
-        f"A schedule or timer is at least {OVERDUE_SECONDS} s late. Either no worker is running, "
-        "all workers are busy, or the previous run has not finished.",
+        f"A schedule or timer is at least {OVERDUE_SECONDS} s late. Either no worker can run it, "
+        "all workers are busy, or the previous run has not finished. Waiting for a limit "
+        "does not count.",
         "Start a worker, kill the hung job, or remove the job if it is unused.",
     ),
     Kind.FAILED_RUN: (

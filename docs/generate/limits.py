@@ -16,12 +16,12 @@ from uring.cli import json_input
 from uring.cli.import_export import importer
 from uring.client.argument_checks import DATA_BYTES_MAX
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
-from uring.client.jobs.timers.limits import CONCURRENCY_MAX
+from uring.client.jobs.timers.limits import CONCURRENCY_MAX, PER_KEY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
-from uring.recipes import assignments, partitions, timer_history, timers
+from uring.recipes import assignments, keyed_timers, partitions, timer_history, timers
 from uring.recipes.schedules.history import HISTORY_LENGTH
 from uring.ring import model as ring
 from uring.ring import plans, transfers
@@ -92,7 +92,9 @@ _FIXED = {
         "a timer's or item's data, as JSON": size(DATA_BYTES_MAX),
         "a timer's name": size(timers.NAME_BYTES_MAX),
         "a timer set's name": size(timers.SET_NAME_BYTES_MAX),
+        "a timer's `concurrency_key`": size(keyed_timers.CONCURRENCY_KEY_BYTES_MAX),
         "a timer worker's `concurrency`": number(CONCURRENCY_MAX),
+        "a timer worker's `per_key`": number(PER_KEY_MAX),
         "ring vnodes": number(ring.SIZE_MAX),
         "ring nodes": number(ring.NODES_MAX),
         "replicas per vnode": number(plans.REPLICAS_MAX),

@@ -6,6 +6,7 @@ from tests.integration.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import schedule_keys, timer_keys
 from uring.client.transactions import put_op
+from uring.recipes.timers import Keys, WorkerInfo
 
 HOSTILE = f"{EVIL}\x1b[2J"
 AS_TEXT = f"{EVIL}\\u001b[2J"
@@ -71,6 +72,20 @@ class JobPageTests(BrowserTestCase):
         await self.until_in(page, "#job", "It ran at", f"OSError: {AS_TEXT}")
         await page.look_like(*PHONE)
         self.assertEqual(await page.evaluate("document.documentElement.scrollWidth"), PHONE[0])
+
+    async def test_limited_timers_and_their_keys_are_shown_as_text(self):
+        client = await self.start_node()
+        worker = WorkerInfo("host 1", per_key=1, runs_keyed=True).encode()
+        keys = timer_keys("mail", "hook", -60, concurrency_key=HOSTILE)
+        await self.store(client, keys, {Keys("mail").worker_key(1): worker})
+        page = await self.opened(self.address)
+        await self.until_in(page, "#timer-list", "1 limited", "Largest backlogs: <")
+        await page.evaluate(OPEN_JOBS)
+        await self.until_in(page, "#job-sets", AS_TEXT)
+        await self.until_in(page, "#job-timer-list", "limited")
+        await page.evaluate("location.hash = '#jobs?set=mail&timer=hook'")
+        await self.until_in(page, "#job", "per_key", AS_TEXT)
+        self.assertEqual(await page.evaluate("document.images.length"), 0)
 
     async def test_lists_are_searched_filtered_and_paged(self):
         client = await self.start_node()

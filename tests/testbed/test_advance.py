@@ -37,6 +37,14 @@ class AdvanceTests(SynchronousTestCase):
             self.assertEqual(attempts, expected)
         self.assertEqual((trials.list(), self.client.lease_ttl(lease)), ([], 600))
 
+    def test_keyed_timers_have_run_when_their_time_has_passed(self):
+        ran = []
+        timers = self.client.timers("hooks")
+        timers.set_many({str(n): {"after": 3600 * n, "concurrency_key": "a"} for n in range(1, 9)})
+        timers.start(lambda run: ran.append(run.timer), per_key=1)
+        self.node.advance(timedelta(hours=5.5))
+        self.assertEqual(ran, list("12345"))
+
     def test_timers_of_another_cluster_keep_their_time(self):
         ran = []
         real = self.enterContext(Client(self.node.endpoint)).timers("trials")

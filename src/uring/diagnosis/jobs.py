@@ -111,7 +111,10 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         text = f"the job of {_timers(found['hanging'])} has not finished in time"
         yield finding(Kind.HANGING_JOB, "hanging", text, f"uring timers show {name} TIMER", _LIMIT)
     if found["late"]:
-        if found["workers"]:
+        if found["workers"] and found.get("unserved"):
+            reason = f"no worker can run the {_timers(found['unserved'])} with a concurrency key"
+            remedy = f"uring timers remove-keys {name}  # or upgrade the workers to 0.6 or later"
+        elif found["workers"]:
             reason = f"{found['running']} running, the longest for {found['longest_run']} s"
             remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
         elif found["name"].endswith(DELAYED_TASKS):

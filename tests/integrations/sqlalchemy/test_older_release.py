@@ -3,16 +3,12 @@
 import os
 import subprocess
 import sys
-import tempfile
 
-from twisted.trial.unittest import SkipTest
-
-from contrib import ROOT
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.selection import slow
+from tests.support.older_release import older_source
 from tests.support.waiting import TEST_SECONDS
 
-COMMIT = "436262e6"
 PROGRAM = """
 import sys, uring
 from sqlalchemy import MetaData, create_engine
@@ -35,12 +31,7 @@ with engine.begin() as connection, Session(connection) as session:
 class OlderReleaseTests(OutboxTestCase):
     def setUp(self):
         super().setUp()
-        archive = subprocess.run(["git", "archive", COMMIT, "src"], cwd=ROOT, capture_output=True)
-        if archive.returncode:
-            raise SkipTest("the repository's history is not available")
-        directory = self.enterContext(tempfile.TemporaryDirectory(prefix="uring-release-"))
-        subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
-        self.source = os.path.join(directory, "src")
+        self.source = older_source(self)
 
     def in_older_release(self, *statements):
         """Run ``statements`` in a transaction whose rows are not relayed."""

@@ -30,6 +30,7 @@ function reasonOf({ state, next, claim, last, attempts, snoozes, error }, worker
     case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${snoozes ? ` Its job has snoozed it ${counted(snoozes, "time")}.` : ""}${unserved}`;
     case "retrying": return `Attempt ${attempts} failed. It is retried ${relative(next)}.${unserved}`;
     case "late": return `It should have started ${relative(next)}.${unserved || (workers ? " The workers cannot keep up." : "")}`;
+    case "limited": return "It is due, and waits for the workers' per_key or rate_limit.";
     case "running": return `It has been running in ${claim.process} for ${duration(ago(claim.started))}.`;
     case "interrupted": return `Its worker is gone. Another worker will retry it.${unserved}`;
     case "failed": return `It was given up after ${counted(attempts, "attempt")}, and stays until it is retried or cancelled.`;
@@ -50,7 +51,7 @@ function timerParts(timer) {
       element("p", "reason", reasonOf(timer, workers)),
       facts({
         Set: set, When: timer.due !== null && timetable(timer), Due: at(timer.due), "Next attempt": timer.next !== timer.due && at(timer.next),
-        "Finished attempts": timer.attempts, "History kept for": timer.keep && duration(timer.keep),
+        "Concurrency key": timer.concurrency_key, "Finished attempts": timer.attempts, "History kept for": timer.keep && duration(timer.keep),
       }),
       timer.error && part("Last error", element("p", "bad", timer.error), timer.traceback && block(timer.traceback)),
       data && data !== "null" && part("Data", block(data)),

@@ -4,7 +4,7 @@ import { duration, exactTime, timeOf } from "./formats.js";
 import { button, element, having, icon } from "./page.js";
 
 const SIGNS = {
-  waiting: ["clock", ""], paused: ["pause", ""], running: ["follower", "busy"], succeeded: ["ok", "good"], failed: ["bad", "bad"],
+  waiting: ["clock", ""], limited: ["clock", ""], paused: ["pause", ""], running: ["follower", "busy"], succeeded: ["ok", "good"], failed: ["bad", "bad"],
   cancelled: ["away", ""], skipped: ["away", ""], gone: ["away", ""],
 };
 

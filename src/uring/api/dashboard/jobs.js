@@ -9,7 +9,7 @@ import { listPanel } from "./timer_list.js";
 import { timerPanel } from "./timers.js";
 
 const KINDS = ["", "schedules", "timers"];
-const STATES = ["", "waiting", "running", "late", "failed", "paused", "succeeded", "cancelled"];
+const STATES = ["", "waiting", "running", "limited", "late", "failed", "paused", "succeeded", "cancelled"];
 let shownView = "";
 
 // Typing and filtering add no steps to the browser's history.

@@ -12,7 +12,7 @@ import { timerPanel } from "./timers.js";
 const PAGE = 50, PAGE_OF_EACH_SET = 10;
 const EVERY_MS = 3000, EVERY_MS_OF_A_SCAN = 60_000;
 const SEARCH_MS = 500, SCAN_MS = 5000; // after this, a page is shown as far as it is filled
-const COUNTED = ["waiting", "running", "late", "failed"];
+const COUNTED = ["waiting", "running", "limited", "late", "failed"];
 let cursors = [""]; // of this page and those before it
 let pagedLink = "";
 
@@ -95,6 +95,10 @@ function setRow(set) {
   return [name, link(jobsLink({ set: name }), name), whole(workers), ...COUNTED.map(count), failed > 0 && retryFailedButton(timerPanel, name, "")];
 }
 
+function backlogRows({ name, backlogs = [] }) {
+  return backlogs.map(({ key, due, running }) => [`${name}/${key}`, clipped(null, key), name, whole(due), whole(running)]);
+}
+
 let drawnSets = "";
 
 function drawSets(data, panel) {
@@ -102,7 +106,8 @@ function drawSets(data, panel) {
   const { show, set, q, state } = route(), sets = allSets().filter(({ name }) => !set || name === set);
   $("job-timers").hidden = show === "schedules" || state === "paused";
   update($("job-sets"),
-    !q && !state && table("Sets of timers", ["Set", "Workers", "Waiting", "Running", "Late", "Failed", ""], sets.map(setRow)),
+    !q && !state && table("Sets of timers", ["Set", "Workers", "Waiting", "Running", "Limited", "Late", "Failed", ""], sets.map(setRow)),
+    !q && !state && table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running"], sets.flatMap(backlogRows)),
     !set && !sets.length && element("p", "empty", data ? "There are no timers." : panel.absence));
   update($("job-set"), set && link(jobsLink({ ...route(), set: "", show: "timers" }), "All sets"));
   const names = JSON.stringify(searchedSets());

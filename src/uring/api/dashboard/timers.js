@@ -12,8 +12,8 @@ const EXAMPLES = 2;
 const ERROR_CHARACTERS = 200;
 const VERBS = { crashing: "crashes", hanging: "hangs", failed: "has failed" };
 
-function problemsOf({ late, overdue, workers, examples }) {
-  const reason = workers ? "the workers cannot keep up" : "no worker runs them";
+function problemsOf({ late, overdue, workers, unserved, examples }) {
+  const reason = !workers ? "no worker runs them" : unserved ? "the workers are too old for concurrency keys" : "the workers cannot keep up";
   const named = Object.entries(VERBS).map(([kind, verb]) => examples[kind].slice(0, EXAMPLES)
     .map(({ timer, detail }) => `${shortened(timer)} ${verb}: ${shortened(detail, ERROR_CHARACTERS)}`));
   return [late ? [`Late by up to ${duration(overdue)}: ${reason}.`] : [], ...named].filter((texts) => texts.length);
@@ -23,13 +23,16 @@ const count = (number, label, isProblem) => element("span", isProblem && number 
 
 function row(set) {
   const problems = problemsOf(set), untilNext = set.next - Date.now() / 1000;
-  const next = set.next !== null && !set.late && (untilNext < 1 ? "due now" : `next in ${duration(untilNext)}`);
+  const next = set.next !== null && !set.late && !set.limited && (untilNext < 1 ? "due now" : `next in ${duration(untilNext)}`);
   const longest = set.longest_run >= 1 ? ` · the longest run has lasted ${duration(set.longest_run)}` : "";
+  const limited = set.limited ? ` · ${whole(set.limited)} limited` : "";
+  const backlogs = set.backlogs?.map(({ key, due }) => `${shortened(key)} (${whole(due)})`).join(", ");
   const made = element("li", null,
     problems.length ? icon("warn", "warn") : icon("clock"),
     element("div", "title", having(link(jobsLink({ set: set.name }), set.name), { class: "link clip strong", title: set.name }), element("span", "muted number", next)),
     element("div", "counts", count(set.waiting, "waiting"), count(set.running, "running"), count(set.late, "late", true), count(set.failed, "failed", true)),
-    clipped("muted", counted(set.workers, "worker") + longest),
+    clipped("muted", counted(set.workers, "worker") + limited + longest),
+    backlogs && clipped("muted", `Largest backlogs: ${backlogs}`),
     ...problems.flat().map((text) => element("p", "warn", text)));
   return having(made, { "data-key": set.name });
 }

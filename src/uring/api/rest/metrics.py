@@ -55,6 +55,7 @@ _SCHEDULES = {
 _TIMERS = {
     "waiting": ("timers_waiting", "Timers not yet due"),
     "late": ("timers_late", f"Timers at least {OVERDUE_SECONDS} s overdue"),
+    "limited": ("timers_limited", "Due timers that wait only for per_key or rate_limit"),
     "overdue": ("timers_overdue_seconds", "How late the most overdue timer is; 0 if none"),
     "running": ("timers_running", "Timers whose job is running"),
     "longest_run": ("timers_longest_run_seconds", "Age of the oldest running job"),

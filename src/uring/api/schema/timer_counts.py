@@ -16,6 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from uring.api.schema.arguments import Outcome, ReadingTask
+from uring.api.schema.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.api.schema.named_sets import prefix_range, set_names
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
@@ -30,8 +31,6 @@ from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, Worke
 EXAMINED_MAX = 10_000
 """The number of failures and of claims that are read for each set.  Further ones are counted."""
 EXAMPLES_MAX = 5
-FEW_KEYS = 100
-"""More keys are decoded in a thread."""
 
 
 class GetAllTimers(ReadingTask, frozen=True):
@@ -53,14 +52,17 @@ class GetTimers(ReadingTask, frozen=True):
 async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     """Raises NotFound if the set has no timers, no workers and no history."""
     keys, now = Keys(name), int(time.time() * 1000)
-    late_end = CLIENT + keys.due_before(now - OVERDUE_SECONDS * 1000).encode()
+    late_before = now - OVERDUE_SECONDS * 1000
+    limits = await read_limits(engine, keys, is_stale)
+    keyed = await KeyedCounter(engine, keys.keyed, limits, is_stale).count(now, late_before)
+    behind_end = keys.due_before(now + 1 if limits.limits_unkeyed else late_before)
     due = prefix_range(keys.due, count_only=True)
-    past, histories, first, late, indexed, workers, runs, failed, all_failed = await read(
+    past, histories, first, behind, indexed, workers, runs, failed, all_failed = await read(
         engine,
         prefix_range(keys.history, limit=1),
         prefix_range(keys.expiry, count_only=True),
         prefix_range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
-        replace(due, end=late_end),
+        replace(due, end=CLIENT + behind_end.encode()),
         due,
         prefix_range(keys.worker),
         prefix_range(keys.run, limit=EXAMINED_MAX, count_all=True),
@@ -71,23 +73,32 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
     running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
     problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
-    waiting = sorted([*_due_times(keys, first), *interrupted])
+    unkeyed = list(_due_times(keys, first))
+    next_times = [start for start, _ in (*unkeyed, *interrupted)]
+    next_times += [] if keyed.next is None else [keyed.next]
     is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
-    if not (waiting or running or any(problems.values()) or is_used):
+    if not (next_times or running or any(problems.values()) or is_used):
         raise NotFound(f"there are no timers {name!r}, and no workers for them")
     problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
-    problems["late"] = {
-        timer: f"due {(now - start) // 1000} s ago"
-        for start, timer in waiting
-        if is_late(start, now)
-    }
+    limited = behind.count if limits.limits_unkeyed else 0
+    unlimited = interrupted if limits.limits_unkeyed else [*unkeyed, *interrupted]
+    late = [(start, timer) for start, timer in unlimited if is_late(start, now)]
+    late = sorted([*late, *keyed.examples[:EXAMPLES_MAX]])
+    problems["late"] = {timer: f"due {(now - start) // 1000} s ago" for start, timer in late}
+    late_since = min(
+        late[0][0] if late else now, now if keyed.late_since is None else keyed.late_since
+    )
+    late_interrupted = sum(is_late(start, now) for start, _ in interrupted)
     return {
         "name": name,
         "workers": workers.count,
-        "waiting": indexed.count + len(interrupted),
-        "next": waiting[0][0] / 1000 if waiting else None,
-        "late": late.count + sum(is_late(start, now) for start, _ in interrupted),
-        "overdue": (now - waiting[0][0]) // 1000 if problems["late"] else 0,
+        "waiting": indexed.count + keyed.waiting + len(interrupted),
+        "next": min(next_times) / 1000 if next_times else None,
+        "late": behind.count - limited + keyed.late + late_interrupted,
+        "overdue": (now - late_since) // 1000,
+        "limited": limited + keyed.limited,
+        "unserved": 0 if limits.runs_keyed else keyed.late,
+        "backlogs": keyed.backlogs,
         "running": runs.count - len(interrupted),
         "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
         "failed": all_failed.count - harmless,

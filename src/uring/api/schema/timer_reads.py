@@ -10,6 +10,7 @@ from attrs import frozen
 from msgspec import Meta
 
 from uring.api.schema.arguments import Arguments, Outcome, ReadingTask
+from uring.api.schema.keyed_timer_counts import read_limits
 from uring.api.schema.named_sets import prefix_range
 from uring.api.schema.timer_counts import is_held, is_late
 from uring.batching import batched
@@ -19,6 +20,7 @@ from uring.errors import NotFound
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.timer_history import Event, History, keep_of
+from uring.recipes.timer_limits import PublishedLimits
 from uring.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
 
 NAMES_PER_READ = 40
@@ -74,9 +76,11 @@ class GetTimer(ReadingTask, frozen=True):
     timer: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        (stored,) = await read_timers(engine, Keys(self.name), [self.timer], is_stale)
+        keys = Keys(self.name)
+        limits = await read_limits(engine, keys, is_stale)
+        (stored,) = await read_timers(engine, keys, [self.timer], is_stale)
         now = int(time.time() * 1000)
-        if (view := summary(stored, now)) is None:
+        if (view := summary(stored, limits, now)) is None:
             raise NotFound(
                 f"the set {self.name!r} has no timer {self.timer!r}, and "
                 + ("its history has none" if stored.keep else "keeps no history without keep=")
@@ -86,7 +90,7 @@ class GetTimer(ReadingTask, frozen=True):
         return 200, view | _details(record) | {"keep": stored.keep / 1000, "history": history}, None
 
 
-def summary(stored: StoredTimer, now: int) -> dict[str, Any] | None:
+def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str, Any] | None:
     """Return a timer without its data and tracebacks; None if nothing is known of it."""
     record, claim, events = Record.of(stored.timer), ClaimInfo.of(stored.claim), stored.events(now)
     if not (stored.timer or claim or events):
@@ -95,13 +99,14 @@ def summary(stored: StoredTimer, now: int) -> dict[str, Any] | None:
     is_idle = record is not None and stored.claim is None
     return {
         "name": stored.name,
-        "state": _state(stored, record, events, now),
+        "state": _state(stored, record, events, limits, now),
         "exists": stored.timer is not None,
         "due": record and record.due / 1000,
         "next": record.start / 1000 if record and is_idle and not record.failed else None,
         "cron": timetable and timetable.cron,
         "every": timetable and timetable.every and timetable.every / 1000,
         "zone": timetable and timetable.zone,
+        "concurrency_key": record and record.concurrency_key,
         "attempts": record and record.past_attempts,
         "snoozes": record and record.snoozes,
         "error": record and record.error,
@@ -122,13 +127,21 @@ def final_state(events: Sequence[Event]) -> str:
     return "cancelled" if "cancelled" in outcomes else "gone"
 
 
-def _state(stored: StoredTimer, record: Record | None, events: Sequence[Event], now: int) -> str:
+def _state(
+    stored: StoredTimer,
+    record: Record | None,
+    events: Sequence[Event],
+    limits: PublishedLimits,
+    now: int,
+) -> str:
     if stored.claim is not None:
         return "running" if stored.is_running else "interrupted"
     if record is None:
         return "unreadable" if stored.timer else final_state(events)
     if record.failed:
         return "failed"
+    if record.start <= now and limits.hold_back(record.concurrency_key):
+        return "limited"
     if is_late(record.start, now):
         return "late"
     return "retrying" if record.error and record.past_attempts else "waiting"

@@ -16,16 +16,18 @@ from msgspec import Meta
 from msgspec.structs import replace
 
 from uring.api.schema.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTask
+from uring.api.schema.keyed_timer_counts import FEW_KEYS, read_limits
 from uring.api.schema.named_sets import prefix_range
-from uring.api.schema.timer_counts import FEW_KEYS
 from uring.api.schema.timer_reads import final_state, read_timers, summary
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
 from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.limits import KEY_BYTES_MAX
 from uring.keyspace.records import CLIENT, KeyValue
+from uring.recipes.keyed_timers import PERIOD_MS
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import History
+from uring.recipes.timer_limits import PublishedLimits
 from uring.recipes.timers import NAME_BYTES_MAX, Keys
 
 PAGE_TIMERS_MAX = 200
@@ -36,13 +38,15 @@ NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
 Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
 """The last examined key without the prefix of its index, in hexadecimal."""
 StateFilter: TypeAlias = Literal[
-    "all", "waiting", "late", "running", "failed", "succeeded", "cancelled"
+    "all", "waiting", "late", "limited", "running", "failed", "succeeded", "cancelled"
 ]
 
 _FINISHED = ("succeeded", "cancelled")
+_BEHIND = ("late", "limited")
 _STATES = {
-    "waiting": ("waiting", "retrying", "late"),
+    "waiting": ("waiting", "retrying", "late", "limited"),
     "late": ("late",),
+    "limited": ("limited",),
     "succeeded": ("succeeded",),
     "cancelled": ("cancelled",),
 }
@@ -63,19 +67,27 @@ class ListTimers(ReadingTask, frozen=True):
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         keys, now = Keys(self.name), int(time.time() * 1000)
-        names, cursor = await find_names(engine, keys, self.search, is_stale)
+        limits = await read_limits(engine, keys, is_stale)
+        names, cursor = await find_names(engine, keys, self.search, limits, is_stale)
         stored = await read_timers(engine, keys, names, is_stale)
-        views = filter(None, (summary(each, now) for each in stored))
+        views = filter(None, (summary(each, limits, now) for each in stored))
         states = _STATES.get(self.search.state)
         timers = [each for each in views if states is None or each["state"] in states]
         return 200, {"timers": timers, "cursor": cursor}, None
 
 
 async def find_names(
-    engine: Engine, keys: Keys, search: Search, is_stale: bool = False
+    engine: Engine,
+    keys: Keys,
+    search: Search,
+    limits: PublishedLimits | None = None,
+    is_stale: bool = False,
 ) -> tuple[list[str], str | None]:
-    """Return the names of the next timers that may match, and the cursor after them."""
-    scan = _Scan(keys, search, int(time.time() * 1000))
+    """Return the names of the next timers that may match, and the cursor after them.
+
+    A search for late or limited timers needs the ``limits``.
+    """
+    scan = _Scan(keys, search, limits, int(time.time() * 1000))
     ranges = {index: each for index in scan.indexes if (each := scan.range(index)).key < each.end}
     results = await read(engine, *ranges.values(), stale=is_stale) if ranges else ()
     pages = dict(zip(ranges, results, strict=True))
@@ -85,10 +97,14 @@ async def find_names(
 
 @frozen
 class _Scan:
-    """Finds names in the indexes that suit a search."""
+    """Finds names in the indexes that suit a search.
+
+    One cursor serves both indexes by time, because the keys of both begin with a time.
+    """
 
     keys: Keys
     search: Search
+    limits: PublishedLimits | None
     now: int
 
     @property
@@ -96,26 +112,57 @@ class _Scan:
         keys = self.keys
         return {
             "all": [keys.timer, keys.history],
-            "waiting": [keys.timer if self.search.prefix else keys.due],
-            "late": [keys.due],
+            "waiting": [keys.timer] if self.search.prefix else [keys.due, keys.keyed.by_time],
+            "late": self._indexes_behind,
+            "limited": self._indexes_behind,
             "running": [keys.run],
             "failed": [keys.failed],
             "succeeded": [keys.history],
             "cancelled": [keys.history],
         }[self.search.state]
 
+    @property
+    def _indexes_behind(self) -> list[str]:
+        """The indexes that can have late timers, or limited ones if the search is for those."""
+        limits = self.limits
+        if limits is None:
+            return []
+        if self.search.state == "limited":
+            has_keyed = limits.limits_all_keys or bool(limits.saturated)
+        else:
+            has_keyed = not limits.limits_all_keys
+        indexes = {self.keys.due: self._suits(None), self.keys.keyed.by_time: has_keyed}
+        return [index for index, is_needed in indexes.items() if is_needed]
+
+    def _suits(self, concurrency_key: str | None) -> bool:
+        """Return whether a due timer with this key can be in the wanted state."""
+        if self.limits is None or self.search.state not in _BEHIND:
+            return True
+        return self.limits.hold_back(concurrency_key) == (self.search.state == "limited")
+
+    @property
+    def _before(self) -> int:
+        """The time from which timers are not late, or not limited if the search is for those."""
+        return self.now + 1 if self.search.state == "limited" else self.now - OVERDUE_SECONDS * 1000
+
     def range(self, index: str) -> Range:
-        search, by_time = self.search, index == self.keys.due
+        search = self.search
+        keyed = self.keys.keyed
+        is_keyed = index == keyed.by_time
+        by_time = is_keyed or index == self.keys.due
         query = prefix_range(index if by_time else index + search.prefix)
         if search.cursor:
             start = CLIENT + index.encode() + bytes.fromhex(search.cursor) + b"\0"
             query = replace(query, key=max(query.key, start))
-        if search.state == "late":
-            end = self.keys.due_before(self.now - OVERDUE_SECONDS * 1000)
+        if search.state in _BEHIND:
+            before = self._before
+            end = keyed.period_of(before + PERIOD_MS) if is_keyed else self.keys.due_before(before)
             query = replace(query, end=CLIENT + end.encode())
         if search.state in _FINISHED:
             return replace(query, limit=SCANNED_MAX, size=PAGE_BYTES)
-        skips_keys = search.contains or (by_time and search.prefix)
+        skips_keys = (
+            search.contains or (by_time and search.prefix) or (is_keyed and search.state in _BEHIND)
+        )
         return replace(query, limit=SCANNED_MAX if skips_keys else search.limit, keys_only=True)
 
     def select(self, pages: dict[str, RangeResult]) -> tuple[list[str], str | None]:
@@ -131,13 +178,24 @@ class _Scan:
         return list(names), None if end is None else end.hex()
 
     def _matches(self, index: str, page: RangeResult) -> Iterator[tuple[bytes, str]]:
-        search, keys = self.search, self.keys
+        search = self.search
         for item in page.items:
             with suppress(ValueError):  # somebody has stored something else
-                key = item.key.decode()
-                name = keys.parse_due(key)[1] if index == keys.due else key.removeprefix(index)
+                if (name := self._name(index, item.key.decode())) is None:
+                    continue
                 if name.startswith(search.prefix) and search.contains in name and self._ended(item):
                     yield _position(index, item), name
+
+    def _name(self, index: str, key: str) -> str | None:
+        """Return the timer's name, or None if the key shows that it is in another state."""
+        if index == self.keys.due:
+            return self.keys.parse_due(key)[1]
+        if index != self.keys.keyed.by_time:
+            return key.removeprefix(index)
+        position = self.keys.keyed.parse_entry(key)
+        if self.search.state in _BEHIND and position.time >= self._before:
+            return None
+        return position.name if self._suits(position.concurrency_key) else None
 
     def _ended(self, history: KeyValue) -> bool:
         """Return whether a history ends in the wanted way, if the search is for one."""

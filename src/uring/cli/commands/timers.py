@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import math
 import time
+from collections import Counter
+from collections.abc import Iterable
 from datetime import datetime
 from itertools import islice
 from typing import IO, Any
 
 import click
 import msgspec
-from attrs import asdict
+from attrs import asdict, frozen
 
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
@@ -40,13 +42,15 @@ from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
 from uring.client.jobs.time_arguments import check_zone
 from uring.client.jobs.timers.history_cleanup import delete_history
+from uring.client.jobs.timers.key_removal import remove_keys
 from uring.client.sync import Client
 from uring.inputs.files import InputError
 from uring.inputs.units import format_duration, parse_duration
 from uring.recipes.due_times import find_zone
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import SetOptions, keep_of
-from uring.recipes.timers import ClaimInfo, Keys
+from uring.recipes.timer_limits import PublishedLimits
+from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
 from uring.runtime import threaded
 
 _set = click.argument("set_name", metavar="SET")
@@ -83,7 +87,7 @@ def list_(
 ) -> None:
     """List the timers in SET whose names start with PREFIX.  Without SET, summarize all sets.
 
-    Due times are in local time.
+    Due times are in local time.  A second table shows the keys with the largest backlogs.
     """
     if set_name is None:
         if failed or limit:
@@ -101,12 +105,21 @@ def list_(
         for each in found:
             show_json(asdict(each, recurse=False))
         return
-    running = _running(client, set_name, prefix)
-    rows = [
-        (it.name, _when(it), local_time(it.due.timestamp()), _condition(it, running))
-        for it in found
+    workers = _read_workers(client, set_name, prefix)
+    heads = ["name", "when", "due", "state"]
+    rows: list[list[str | None]] = [
+        [it.name, _when(it), local_time(it.due.timestamp()), workers.condition(it)] for it in found
     ]
-    show_table(rows, "name", "when", "due", "state")
+    if any(each.concurrency_key for each in found):
+        heads.insert(1, "key")
+        for row, timer in zip(rows, found, strict=True):
+            row.insert(1, timer.concurrency_key)
+    show_table(rows, *heads)
+    if not (prefix or failed or len(found) == limit):  # only then are the backlogs complete
+        due = Counter(
+            it.concurrency_key for it in found if it.concurrency_key and workers.wait(it) >= 0
+        )
+        _show_backlogs([{"name": set_name, "backlogs": workers.limits.largest(due)}])
 
 
 @timers.command("show")
@@ -122,9 +135,10 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
         "name": found.name,
         "when": _when(found),
         "due": local_time(found.due.timestamp()),
-        "state": _condition(found, _running(client, set_name, name)),
+        "state": _read_workers(client, set_name, name).condition(found),
         "attempts": found.attempts,
         **({"snoozes": found.snoozes} if found.snoozes else {}),
+        **({"key": found.concurrency_key} if found.concurrency_key else {}),
         "data": msgspec.json.encode(found.data).decode(),
     }
     text = "\n".join(f"{label:9} {one_line(value)}" for label, value in lines.items())
@@ -202,6 +216,9 @@ def _parse_time(text: str) -> datetime:
     help="Which missed runs to catch up on.",
 )
 @click.option("--data", type=JSON_DATA, help="Data that the job receives as `run.data`.")
+@click.option(
+    "--concurrency-key", metavar="KEY", help="The key that `per_key=` limits, such as a tenant."
+)
 @_replace
 @with_client
 def set_(
@@ -297,39 +314,86 @@ def cancel(client: Client, settings: Settings, set_name: str, name: str) -> None
     show(settings, {"name": name})
 
 
+@timers.command("remove-keys")
+@click.argument("set_name", metavar="[SET]", required=False)
+@with_client
+def remove_keys_(client: Client, settings: Settings, set_name: str | None) -> None:
+    """Remove the concurrency keys of the timers in SET, or in all sets, and print the count.
+
+    Workers before 0.6 can then run these timers.  The keys cannot be restored.
+    """
+    names = [each["name"] for each in client.all_timers()] if set_name is None else [set_name]
+    count = 0
+    for name in names:
+        client.timers(name)  # checks the name
+        count += threaded.run(remove_keys(client._core._context, Keys(name)))
+    show(settings, {"count": count}, str(count))
+
+
 def _missing(set_name: str, name: str, has_history: bool = False) -> Stop:
     hint = "; `uring timers history` shows what happened to it" if has_history else ""
     return Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} has no timer {name!r}{hint}")
 
 
 def _show_sets(settings: Settings, sets: list[dict[str, Any]]) -> None:
-    counts = ("workers", "waiting", "running", "late", "failed")
-    rows = ((each["name"], *(each[it] for it in counts), local_time(each["next"])) for each in sets)
+    counts = ("workers", "waiting", "running", "late", "failed", "limited")
+    rows = ((each["name"], *map(each.get, counts), local_time(each["next"])) for each in sets)
     show_list(settings, sets, rows, "set", *counts, "next")
+    if not settings.json:
+        _show_backlogs(sets)
+
+
+def _show_backlogs(sets: Iterable[dict[str, Any]]) -> None:
+    columns = ("key", "due", "running", "limited")
+    rows = [
+        (each["name"], *map(backlog.get, columns))
+        for each in sets
+        for backlog in each.get("backlogs", ())  # nodes before 0.6 have none
+    ]
+    if rows:
+        click.echo()
+        show_table(rows, "set", *columns)
 
 
 def _when(timer: Timer) -> str:
     return timetable_text(timer.cron, timer.every, timer.zone)
 
 
-def _running(client: Client, set_name: str, prefix: str) -> set[str]:
-    """Return the names of the timers that a live worker has claimed."""
+@frozen
+class _Workers:
+    """What the workers of a set are doing."""
+
+    running: set[str]
+    """The names of the timers that a live worker has claimed."""
+    limits: PublishedLimits
+
+    def wait(self, timer: Timer) -> float:
+        """Return for how many seconds a timer has been waiting to start; negative if it is not."""
+        if timer.next_attempt is None or timer.name in self.running:
+            return -math.inf
+        return time.time() - timer.next_attempt.timestamp()
+
+    def condition(self, timer: Timer) -> str:
+        wait = self.wait(timer)
+        delay = "late" if wait > OVERDUE_SECONDS else None
+        if wait >= 0 and self.limits.hold_back(timer.concurrency_key):
+            delay = "limited"
+        if timer.error is None:
+            return delay or "ok"
+        if timer.failed:
+            return f"failed: {timer.error}"
+        return f"{delay}, last error: {timer.error}" if delay else f"last error: {timer.error}"
+
+
+def _read_workers(client: Client, set_name: str, prefix: str) -> _Workers:
     keys = Keys(set_name)
     claims = {item.key: ClaimInfo.of(item) for item in client.keys(keys.run + prefix)}
-    workers = {item.key for item in client.keys(keys.worker)}
-    return {
+    workers = {item.key: WorkerInfo.of(item) for item in client.keys(keys.worker)}
+    running = {
         key.removeprefix(keys.run)
         for key, claim in claims.items()
         if claim is not None and keys.worker_key(claim.lease) in workers
     }
-
-
-def _condition(timer: Timer, running: set[str]) -> str:
-    start = timer.next_attempt
-    is_overdue = start is not None and start.timestamp() < time.time() - OVERDUE_SECONDS
-    is_late = is_overdue and timer.name not in running
-    if timer.error is None:
-        return "late" if is_late else "ok"
-    if timer.failed:
-        return f"failed: {timer.error}"
-    return f"{'late, ' if is_late else ''}last error: {timer.error}"
+    full = [item.key for item in client.keys(keys.full)]
+    slots = [item.key for item in client.keys(keys.keyed.slot)]
+    return _Workers(running, PublishedLimits.of(keys, workers, full, slots))

@@ -207,8 +207,9 @@ class TimerWorker(JobSession):
         """Let the other workers take this worker's share of the timers without waiting."""
         marker = self._full_marker
         is_busy = self._shared.busy > 0 or self._job.stuck > 0 or self._job.stalls.is_paused
-        # With a rate limit, the marker also tells late timers from limited ones.
-        has_readers = len(self.keys) > 1 or self._limits.rate_limit is not None
+        # With a limit, the marker also tells late timers from limited ones.
+        has_limit = self._limits.per_key is not None or self._limits.rate_limit is not None
+        has_readers = len(self.keys) > 1 or has_limit
         marker.is_wanted = is_busy and has_readers and not self._free_places()
         if marker not in self._exchange.pending and marker.plan():
             self._exchange.add(marker)

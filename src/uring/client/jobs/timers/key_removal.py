@@ -1,0 +1,73 @@
+"""Removes the concurrency keys of a set's timers, so that workers before 0.6 can run them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from attrs import frozen
+from msgspec.structs import replace
+
+from uring.client.errors import InvalidValue
+from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.timers.changes import BULK_BATCH, TimerChange, change_timers
+from uring.client.key_calls import KeyCalls
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op
+from uring.recipes.timers import ClaimInfo, Keys, Record
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+@frozen
+class _KeyRemoval(TimerChange):
+    """A running timer enters the index of due times when its run ends, and frees its slot then."""
+
+    @property
+    def is_cancellation(self) -> bool:
+        return False
+
+    def overwrites(self, old: Record | None) -> bool:
+        return False
+
+    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
+        return old and replace(old, concurrency_key=None)
+
+
+async def remove_keys(context: Context, keys: Keys) -> int:
+    """Return the number of changed timers.  Each changes atomically, so this can be repeated."""
+    calls = context.calls
+    count = 0
+    async for items in _pages(calls, keys.timer):
+        removals = [
+            _KeyRemoval(item.key.removeprefix(keys.timer), None)
+            for item in items
+            if (record := Record.of(item)) and record.concurrency_key is not None
+        ]
+        done = await change_timers(calls, keys, removals, now_ms(context))
+        count += sum(each.stored != each.before for each in done)
+    async for item in calls.keys(keys.keyed.by_time):
+        with suppress(InvalidValue):  # somebody has stored something else
+            await _delete_if_stale(calls, keys, item)
+    return count
+
+
+async def _pages(calls: KeyCalls, prefix: str) -> AsyncIterator[Sequence[Item]]:
+    cursor = None
+    while True:
+        page = await calls.page(prefix, cursor, BULK_BATCH)
+        yield page.items
+        if (cursor := page.cursor) is None:
+            return
+
+
+async def _delete_if_stale(calls: KeyCalls, keys: Keys, entry: Item) -> None:
+    """An older process that sets or cancels a timer leaves its entries behind."""
+    position = keys.keyed.parse_entry(entry.key)
+    timer = await calls.look(keys.timer + position.name)
+    record = Record.of(timer)
+    if timer is None or (record is not None and record.concurrency_key is None):
+        is_same = compare(keys.timer + position.name, "revision", timer.revision if timer else 0)
+        await calls.txn([is_same], [delete_op(key) for key in keys.keyed.entry_keys(position)])
