@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from tests.selection import slow
-from uring.client import Snooze, delete_op
+from uring.client import Snooze, delete_op, put_op
 from uring.client.jobs.timers import backlogs
 from uring.client.jobs.timers.backlogs import KEY_PAGE, SCAN_PAGE
 from uring.client.jobs.timers.changes import as_operations
@@ -81,6 +81,20 @@ class SlotTests(KeyedTestCase):
         self.assertEqual((len(self.starts), self.revision()), (2, revision))
         self.clock.run_for(25)
         self.assertEqual((len(self.starts), self.stored()), (10, []))
+
+    def test_worker_with_an_outdated_view_does_not_take_an_occupied_slot(self):
+        self.set("later", after=2, concurrency_key="x")
+        worker = self.worker(5, per_key=1)
+        self.clock.run_for(1.8)
+        worker.pause(0.6)
+        self.clock.run_for(0.4)
+        slot = KEYS.keyed.slot_key("x", 0)
+        self.done(self.admin.client.txn(then=[put_op(slot, "of another worker")]))
+        self.clock.run_for(2)
+        self.assertEqual(self.names(), [])
+        self.done(self.admin.client.txn(then=[delete_op(slot)]))
+        self.clock.run_for(1)
+        self.assertEqual(self.names(), ["later"])
 
     def test_worker_without_per_key_has_no_limit(self):
         self.fill("x", 4)

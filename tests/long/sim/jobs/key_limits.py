@@ -69,7 +69,22 @@ class KeyLimits:
                 elif self._is_claimed(key, values):
                     self._check_order(key)
             elif key.startswith(f"{PREFIX}run/") and value is not None:
-                self._check_rate(json.loads(value))
+                claim = json.loads(value)
+                self._check_claims(claim.get("concurrency_key"))
+                self._check_rate(claim)
+
+    def _check_claims(self, concurrency_key):
+        """Short jobs rarely overlap, although their claims do."""
+        if concurrency_key is None or None in self.per_keys:
+            return
+        claims = [
+            key
+            for key, value in self._world.values.items()
+            if key.startswith(f"{PREFIX}run/")
+            and json.loads(value).get("concurrency_key") == concurrency_key
+        ]
+        is_within = len(claims) <= max(self.per_keys)
+        self._workload.require(is_within, f"{concurrency_key} has the claims {claims}")
 
     def _is_claimed(self, entry, values):
         return values.get(f"{PREFIX}run/{entry.rpartition('/')[2]}") is not None

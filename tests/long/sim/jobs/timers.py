@@ -79,7 +79,9 @@ class TimerWorkload(Workload):
             call = self.model.new_call(name, replace, **when)
         else:
             seconds = random.choice((0, 0, random.uniform(0, 2)))
-            at = datetime.fromtimestamp(process.wall_time() + seconds, UTC)
+            # A time in the past overtakes waiting timers, so workers disagree on the next one.
+            offset = seconds or -random.uniform(0, 5)
+            at = datetime.fromtimestamp(process.wall_time() + offset, UTC)
             when = random.choice(({"after": seconds}, {"at": at}))
             call = self.model.new_call(name, replace)
         call.concurrency_key = random.choice(self.limits.keys)
