@@ -30,6 +30,7 @@ CLASSES = (
     "uring.client.groups.Member",
     "uring.client.groups.Group",
     "uring.client.jobs.run.Run",
+    "uring.client.jobs.timers.timer_run.TimerRun",
     "uring.client.jobs.schedules.schedule.Schedule",
     "uring.client.jobs.timers.timers.Timers",
     "uring.client.rate_limits.rate_limit.RateLimit",
@@ -53,6 +54,7 @@ CONSTANT = {
     "Assignment": {"name", "data", "token"},
     "Run": {"name", "id", "due", "attempt", "token", "timer", "data", "is_last_attempt"}
     | {"concurrency_key"},
+    "TimerRun": {"timer", "data"},
 }
 """The fields that never change, so that a job reads them without waiting for a busy loop."""
 LOADING = {
@@ -90,6 +92,8 @@ class Blocking(ast.NodeTransformer):
     def visit_Subscript(self, node):
         if ast.unparse(node) == "Callable[[Run], Awaitable[Any]]":
             return ast.parse("Callable[[Run], JobResult]", mode="eval").body
+        if ast.unparse(node) == "Callable[[TimerRun[Data]], Awaitable[Any]]":
+            return ast.parse("TimerJob[Data]", mode="eval").body
         self.generic_visit(node)
         name, inner = ast.unparse(node.value), node.slice
         if name in ("Awaitable", "MaybeAwaitable", "Coroutine"):
@@ -190,7 +194,7 @@ def blocking_class(kind, known) -> str:
     ]
     bases, variables = [base.__name__ if base else "Facade"], {}
     for given in definition(kind).bases:
-        if isinstance(given, ast.Subscript) and ast.unparse(given.value) == "Mapping":
+        if isinstance(given, ast.Subscript) and ast.unparse(given.value) in ("Mapping", "Generic"):
             bases.append(ast.unparse(given))
         elif isinstance(given, ast.Subscript):
             variables["T"] = given.slice
@@ -202,7 +206,8 @@ def blocking_class(kind, known) -> str:
         found |= own
     core = f"{kind.__module__}.{kind.__name__}"
     doc = docstring(inspect.getdoc(kind).replace("uring.client.Client", "Client"), " " * 4)
-    doc += f"\n    _core: Core{kind.__name__}\n"
+    parameters = "[Data]" if "Generic[Data]" in bases else ""
+    doc += f"\n    _core: Core{kind.__name__}{parameters}\n"
     doc += "    _can_fork = True\n" if getattr(kind, "_can_fork", False) else ""
     return f"class {kind.__name__}({', '.join(bases)}, core={core!r}):\n{doc}" + "".join(
         found.values()
@@ -224,7 +229,7 @@ def imports(body: str, kinds) -> str:
     needed = {it.id for part in evaluated for it in ast.walk(part) if isinstance(it, ast.Name)}
     used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
     used -= {kind.__name__ for kind in kinds} | {"Iterator", "overload", "partial", "Facade"}
-    origins: dict[str, str] = {}
+    origins = {"TimerJob": "uring.client.sync.job_types"}
     for owner in (each for kind in kinds for each in kind.__mro__):
         if owner.__module__.startswith("uring."):
             origins = names_of(owner.__module__) | origins

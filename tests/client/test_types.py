@@ -49,16 +49,77 @@ async def main() -> None:
     waiting.locked("jobs")(len)  # type: ignore[arg-type]
 """
 
+TYPED_DATA = """
+from dataclasses import dataclass
+from typing import assert_type
+
+from sqlalchemy.ext.asyncio import AsyncSession
+
+import uring.client.asyncio
+from uring.client import TimerRun, sync
+from uring.integrations import django
+from uring.integrations.sqlalchemy import AsyncDatabase
+
+
+@dataclass
+class Hook:
+    url: str
+
+
+def deliver(run: TimerRun[Hook]) -> None:
+    assert_type(run.timer, str)
+    assert_type(run.data.url, str)
+    run.data.uri  # type: ignore[attr-defined]
+
+
+def blocking(run: sync.TimerRun[Hook]) -> None: ...
+def untyped(run: sync.Run) -> None: ...
+def other(run: TimerRun[int]) -> None: ...
+
+
+hooks = sync.Client().timers("hooks", data_type=Hook)
+assert_type(hooks.set("a", after=0, data=Hook("u")).data, Hook)
+hooks.set("a", after=0, data="u")  # type: ignore[arg-type]
+hooks.set_many({"a": {"after": 0, "data": "u"}})  # type: ignore[typeddict-item]
+hooks.run(deliver)
+hooks.run(blocking)
+hooks.run(untyped)
+hooks.run(other)  # type: ignore[arg-type]
+sync.Client().timers("hooks").set("a", after=0, data="u")
+sync.Client().assignments("a", data_type=Hook).run(lambda item: assert_type(item.data.url, str))
+django.timers("hooks", data_type=Hook).handler()(deliver)
+django.timers("hooks", data_type=Hook).set("a", after=0, data="u")  # type: ignore[arg-type]
+
+
+async def main(database: AsyncDatabase, session: AsyncSession) -> None:
+    async def job(run: TimerRun[Hook]) -> None: ...
+
+    await uring.client.asyncio.Client().timers("hooks", data_type=Hook).run(job)
+    hooks = database.timers("hooks", data_type=Hook)
+    await hooks.set(session, "a", after=0, data=Hook("u"))
+    await hooks.set(session, "a", after=0, data="u")  # type: ignore[arg-type]
+
+    @hooks.handler()
+    async def atomic(run: TimerRun[Hook], session: AsyncSession) -> None: ...
+"""
+
 
 class TypeTests(SynchronousTestCase):
     @slow
     def test_program(self):
+        self.check(PROGRAM)
+
+    @slow
+    def test_wrong_field_and_data_of_another_type_are_rejected(self):
+        self.check(TYPED_DATA)
+
+    def check(self, program):
         """With --strict, an expected error that is missing is an error as well."""
         if not find_spec("mypy"):
             raise SkipTest("mypy is not installed")
         folder = Path(self.mktemp()).absolute()
         folder.mkdir()
         command = [sys.executable, "-m", "mypy", "--config-file=", "--strict"]
-        command += ["--follow-imports=silent", "-c", PROGRAM]
+        command += ["--follow-imports=silent", "-c", program]
         found = subprocess.run(command, cwd=folder, capture_output=True, text=True)
         self.assertEqual(found.returncode, 0, found.stdout + found.stderr)

@@ -44,6 +44,7 @@ _MODULES = {
     "jobs.schedules.schedule": ("Schedule",),
     "live_settings": ("Settings",),
     "jobs.timers.records": ("Timer",),
+    "jobs.timers.timer_run": ("TimerRun",),
     "jobs.timers.timers": ("Timers",),
     "transactions": ("compare", "delete_op", "get_op", "put_op"),
     "twisted": ("Client",),

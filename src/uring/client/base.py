@@ -17,7 +17,7 @@ from uring.client.cluster_calls import ClusterCalls
 from uring.client.context import Context, process_name
 from uring.client.context_managers import can_await, end_block
 from uring.client.key_calls import KeyCalls
-from uring.client.values import Decoded, Value
+from uring.client.values import Data, Decoded, Value
 
 if TYPE_CHECKING:
     from datetime import timedelta
@@ -292,8 +292,13 @@ class BaseClient(KeyCalls, ClusterCalls):
         return Schedule(self._context, name, cron, every, zone, missed, ttl, options)
 
     def timers(
-        self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
-    ) -> Timers:
+        self,
+        name: str,
+        *,
+        ttl: float = TTL_SECONDS,
+        keep: float | timedelta | None = None,
+        data_type: type[Data] | None = None,
+    ) -> Timers[Data]:
         """Return the set of :class:`Timers` called ``name``.
 
         Any process can set, cancel or run the timers in the set.
@@ -303,10 +308,12 @@ class BaseClient(KeyCalls, ClusterCalls):
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  This setting is stored in the cluster and applies to all processes.  None
             leaves it unchanged, and 0 turns the history off.
+        :param data_type: The type of the timers' data, such as a dataclass, a TypedDict, or a class
+            of attrs, msgspec or pydantic.  The data is stored as plain JSON.
         """
         from uring.client.jobs.timers.timers import Timers
 
-        return Timers(self._context, name, ttl, keep)
+        return Timers(self._context, name, ttl, keep, data_type)
 
     async def run_schedules(self) -> None:
         """Wait until all schedules and timer sets running in the background have stopped.
@@ -403,7 +410,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         value: str = "",
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
-    ) -> Assignments:
+        data_type: type[Data] | None = None,
+    ) -> Assignments[Data]:
         """Return :class:`Assignments`, a set of named items that are divided among workers.
 
         Each item is owned by one worker at a time.  The keyword arguments describe this worker, and
@@ -413,12 +421,14 @@ class BaseClient(KeyCalls, ClusterCalls):
         :param assignments: The name of the set.
         :param count: How many partitions to spread the items over, rounded up to a power of two.
             This is also the maximum number of workers that can own items.
+        :param data_type: The type of the items' data, such as a dataclass, a TypedDict, or a class
+            of attrs, msgspec or pydantic.  The data is stored as plain JSON.
         """
         from uring.client.assignments.assignments import Assignments
         from uring.client.partitions.worker_options import WorkerOptions
 
         worker = WorkerOptions(name or "", weight, zone, value, ttl, silent_for, on_stuck)
-        return Assignments(self._context, assignments, count, worker, grace)
+        return Assignments(self._context, assignments, count, worker, grace, data_type)
 
     def partitions(
         self,

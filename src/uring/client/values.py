@@ -14,9 +14,12 @@ if TYPE_CHECKING:  # the TypeVar of Python 3.11 has no default
     import typing_extensions
 
     Decoded = typing_extensions.TypeVar("Decoded", default=Any)
+    Data = typing_extensions.TypeVar("Data", default=Any)
 else:
     Decoded = TypeVar("Decoded")
     """The result of the function that decodes settings."""
+    Data = TypeVar("Data")
+    """The ``data_type`` of a set of timers or items."""
 
 
 def check_value(value: Any) -> Any:

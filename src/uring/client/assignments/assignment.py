@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Generic
 
 from uring.client.fencing import FencedKey
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.transactions import compare, holds
+from uring.client.values import Data
 from uring.runtime.base import Condition
 
 
-class Assignment(FencedKey):
+class Assignment(FencedKey, Generic[Data]):
     """An item that this worker owns, passed to the ``work`` function of :meth:`Assignments.run`.
 
     The worker loses the item when the item is removed, gets new data, or moves to another worker.
@@ -21,14 +22,15 @@ class Assignment(FencedKey):
 
     name: str
     """The name of the item."""
-    data: Any
-    """The JSON data with which the item was added."""
+    data: Data
+    """The data with which the item was added."""
 
     def __init__(
         self, part: Partition, name: str, stored: Item, on_loss: Callable[[], None]
     ) -> None:
         super().__init__()
-        self.name, self.data = name, None
+        self.name = name
+        self.data = None  # type: ignore[assignment]  # set before the work is called
         # The partition's token alone would stay the same if the item is removed and added again.
         self.token = max(part.token, stored.revision)
         self._part, self._stored, self._on_loss = part, stored, on_loss

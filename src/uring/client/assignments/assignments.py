@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Generic
 
 import msgspec
 from attrs import evolve, frozen
@@ -19,6 +19,7 @@ from uring.client.argument_checks import (
 from uring.client.assignments.assignment import Assignment
 from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
+from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
 from uring.client.partitions.owner_lookup import Owner
 from uring.client.partitions.partitions import Partitions
@@ -26,6 +27,7 @@ from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.transport import json_text
+from uring.client.values import Data
 from uring.errors import NotFound
 from uring.recipes.assignments import (
     COUNT_MAX,
@@ -41,21 +43,22 @@ if TYPE_CHECKING:
 
 
 @frozen
-class AssignmentInfo:
+class AssignmentInfo(Generic[Data]):
     """A stored item, returned by :meth:`Assignments.get` and :meth:`Assignments.list`.
 
     :ivar name: The name of the item.
-    :ivar data: The JSON data with which the item was added.
+    :ivar data: The data with which the item was added.  If it does not fit the set's
+        ``data_type``, this is the stored JSON, and ``error`` is set.
     :ivar error: The last error from the item's work, or None.  The error is cleared once the work
         has run for 30 seconds without failing.
     """
 
     name: str
-    data: Any
+    data: Data
     error: str | None
 
 
-class Assignments:
+class Assignments(Generic[Data]):
     """A set of items divided among workers, returned by :meth:`uring.client.Client.assignments`.
 
     Any process can add and remove items.  A process becomes a worker by calling :meth:`run`.
@@ -66,7 +69,13 @@ class Assignments:
     """The name of the set."""
 
     def __init__(
-        self, context: Context, name: str, count: int, worker: WorkerOptions, grace: float
+        self,
+        context: Context,
+        name: str,
+        count: int,
+        worker: WorkerOptions,
+        grace: float,
+        data_type: Any = None,
     ) -> None:
         check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
         if "/" in name or not name.isprintable():
@@ -75,13 +84,15 @@ class Assignments:
         # With any other number, each partition would have to watch the items of many others.
         self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
         self._worker, self._grace = worker, grace
+        self._data_type = DataType(data_type)
         self._partitions = self._new_partitions()
         self._running_in: Hashable | None = None
         self._is_running = False
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A copy is the same set, and is not running."""
-        return Assignments, (self._context, self.name, self._count, self._worker, self._grace)
+        options = self._count, self._worker, self._grace, self._data_type.kind
+        return Assignments, (self._context, self.name, *options)
 
     def _new_partitions(self) -> Partitions:
         name = self._keys.partitions
@@ -96,14 +107,16 @@ class Assignments:
 
     # -- from any process ------------------------------------------------------------------------
 
-    async def add(self, name: str, data: Any = None) -> bool:
+    async def add(self, name: str, data: Data | None = None) -> bool:
         """Add the item ``name``.  If it already exists, replace its ``data`` and restart its work.
 
         Returns True if anything changed.  If the item already has the same data, its work keeps
         running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
-        KiB.  Raises ValueError or TypeError for an invalid argument.
+        KiB, or a value of the set's ``data_type``.  Raises ValueError or TypeError for an invalid
+        argument.
         """
-        key, record = self._keys.item(_check_name(name)), _encode(data)
+        key = self._keys.item(_check_name(name))
+        record = _encode(self._data_type.to_json(data))
         store = [put_op(key, record), delete_op(self._keys.error(name))]
         done = await self._context.calls.txn([compare(key, "value", record)], [], store)
         return not done.succeeded
@@ -119,15 +132,15 @@ class Assignments:
         done = await self._context.calls.txn([compare(key, "created", 0, ">")], delete)
         return done.succeeded
 
-    async def get(self, name: str) -> AssignmentInfo | None:
+    async def get(self, name: str) -> AssignmentInfo[Data] | None:
         """Return an :class:`AssignmentInfo` for the item ``name``, or None if it does not exist."""
         calls = self._context.calls
         item = await calls.get(self._keys.item(_check_name(name)), detail=True)
         if item is None:
             return None
-        return _as_info(name, item, await calls.get(self._keys.error(name), detail=True))
+        return self._as_info(name, item, await calls.get(self._keys.error(name), detail=True))
 
-    async def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
+    async def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo[Data]]:
         """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
         The list is sorted by name.  With ``failing=True``, it includes only items that have an
@@ -137,8 +150,15 @@ class Assignments:
         check_flag("failing", failing)
         items, errors = await self._read(self._keys.items), await self._read(self._keys.errors)
         names = sorted(name for name in items if name.startswith(prefix))
-        found = (_as_info(name, items[name], errors.get(name)) for name in names)
+        found = (self._as_info(name, items[name], errors.get(name)) for name in names)
         return [each for each in found if each.error or not failing]
+
+    def _as_info(self, name: str, item: Item, error: Item | None) -> AssignmentInfo[Data]:
+        record = Record.of(item)
+        failure = Failure.of(error)
+        plain = record.data if record else None
+        data, text = self._data_type.for_listing(plain, failure.error if failure else None)
+        return AssignmentInfo(name, data, text)
 
     async def _read(self, prefix: str) -> dict[str, Item]:
         stored = self._context.calls.keys(prefix)
@@ -156,7 +176,7 @@ class Assignments:
 
     async def run(
         self,
-        work: Callable[[Assignment], Awaitable[Any]],
+        work: Callable[[Assignment[Data]], Awaitable[Any]],
         stop_within: float | None = None,
         *,
         max_items: int | None = None,
@@ -186,7 +206,7 @@ class Assignments:
             raise RuntimeError(f"{self.name!r} is already running; call stop() first")
         if partitions._joining is not None:  # it has run before
             partitions = self._partitions = self._new_partitions()
-        shared = Work(runtime, work, max_items, partitions._stop_and_exit)
+        shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type)
         self._running_in, self._is_running = runtime.current_loop(), True
         try:
             await partitions._run(
@@ -208,8 +228,3 @@ def _encode(data: Any) -> str:
     """Return the same text for equal data, in whichever order its dictionaries were built."""
     record = Record(json_text.decode(encode_data(data)))
     return msgspec.json.encode(record, order="deterministic").decode()
-
-
-def _as_info(name: str, item: Item, error: Item | None) -> AssignmentInfo:
-    record, failure = Record.of(item), Failure.of(error)
-    return AssignmentInfo(name, record.data if record else None, failure.error if failure else None)

@@ -9,6 +9,7 @@ from typing import Any
 from attrs import define, field
 
 from uring.client.assignments.assignment import Assignment
+from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
@@ -41,6 +42,7 @@ class Work:
     function: Callable[[Assignment], Any]
     max_items: int
     on_exit: Callable[[SystemExit], None]
+    data_type: DataType
     _running: int = field(default=0, init=False)
     _has_warned: bool = field(default=False, init=False)
 
@@ -126,7 +128,7 @@ class Runner:
         record = Record.decode(self.stored.value)
         if record is None:
             raise InvalidValue(f"{self.stored.key} has an invalid value; add the item again")
-        self.item.data = record.data
+        self.item.data = self._work.data_type.from_json(record.data)
         await self._work.call(self.item)
 
     def _fail(self, text: str | None, error: BaseException | None = None) -> None:

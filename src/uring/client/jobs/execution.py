@@ -127,14 +127,14 @@ class Execution:
                 await self._runtime.call_work(partial(self._call_in_thread, function), run)
             else:
                 granted_limits.set(self._granted_limits)
-                await call_async(function, run, self._log_failure)
+                await call_async(run._prepare(function), run, self._log_failure)
         except BaseException as error:
             return error
         return None
 
     def _call_in_thread(self, function: Callable[[Any], Any], presented: Any) -> None:
         granted_limits.set(self._granted_limits)
-        call_blocking(function, self.run, self._log_failure, presented)
+        call_blocking(self.run._prepare(function), self.run, self._log_failure, presented)
 
     def _log_failure(self, error: BaseException) -> None:
         """Log a failure while the hooks are open, so that it belongs to their trace and scope."""

@@ -129,6 +129,10 @@ class Run(FencedKey):
             self._raise_loss()  # its key may still exist for a moment
         return await super().txn(compare, then)
 
+    def _prepare(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        """Return what to call for the job ``function``.  This runs in the job's thread or task."""
+        return function
+
     def _start_thread(self, work: Callable[[], None]) -> None:
         in_thread = self._execution and self._execution.in_thread
         (in_thread or super()._start_thread)(work)

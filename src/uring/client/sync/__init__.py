@@ -35,6 +35,7 @@ from uring.client.sync.generated import RateLimit as RateLimit
 from uring.client.sync.generated import Run as Run
 from uring.client.sync.generated import Schedule as Schedule
 from uring.client.sync.generated import Settings as Settings
+from uring.client.sync.generated import TimerRun as TimerRun
 from uring.client.sync.generated import Timers as Timers
 from uring.client.sync.generated import Watch as Watch
 from uring.runtime.threaded import ThreadedRuntime

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, BinaryIO, Literal, Self, overload
+from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, overload
 
 from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
 from uring.client.sync.facade import Facade, JobResult
-from uring.client.values import Decoded
+from uring.client.values import Data, Decoded
 
 if TYPE_CHECKING:
     from collections.abc import Callable, ItemsView, KeysView, Sequence, ValuesView
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.run import Run as CoreRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
     from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
+    from uring.client.jobs.timers.timer_run import TimerRun as CoreTimerRun
     from uring.client.jobs.timers.timers import Timers as CoreTimers
     from uring.client.live_settings import Settings as CoreSettings
     from uring.client.locks.elections import Election as CoreElection
@@ -40,6 +41,7 @@ if TYPE_CHECKING:
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.rate_limits.rate_limit import RateLimit as CoreRateLimit
     from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
+    from uring.client.sync.job_types import TimerJob
     from uring.client.values import Value
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
@@ -600,14 +602,14 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         self._wait(self._core.run, work, stop_within)
 
 
-class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
+class Assignment(Facade, Generic[Data], core="uring.client.assignments.assignment.Assignment"):
     """An item that this worker owns, passed to the ``work`` function of :meth:`Assignments.run`.
 
     The worker loses the item when the item is removed, gets new data, or moves to another worker.
     Use :attr:`is_held` or :meth:`wait_lost` to find out when to stop working on it.
     """
 
-    _core: CoreAssignment
+    _core: CoreAssignment[Data]
 
     @property
     def token(self) -> int:
@@ -684,8 +686,8 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
         return self._core.name
 
     @property
-    def data(self) -> Any:
-        """The JSON data with which the item was added."""
+    def data(self) -> Data:
+        """The data with which the item was added."""
         return self._core.data
 
     @property
@@ -697,13 +699,13 @@ class Assignment(Facade, core="uring.client.assignments.assignment.Assignment"):
         return self._get(lambda: self._core.fences)
 
 
-class Assignments(Facade, core="uring.client.assignments.assignments.Assignments"):
+class Assignments(Facade, Generic[Data], core="uring.client.assignments.assignments.Assignments"):
     """A set of items divided among workers, returned by :meth:`Client.assignments`.
 
     Any process can add and remove items.  A process becomes a worker by calling :meth:`run`.
     """
 
-    _core: CoreAssignments
+    _core: CoreAssignments[Data]
     _can_fork = True
 
     @property
@@ -716,12 +718,13 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
         return self._get(lambda: self._core.partitions)
 
-    def add(self, name: str, data: Any = None) -> bool:
+    def add(self, name: str, data: Data | None = None) -> bool:
         """Add the item ``name``.  If it already exists, replace its ``data`` and restart its work.
 
         Returns True if anything changed.  If the item already has the same data, its work keeps
         running and the result is False.  ``data`` can be any JSON-serializable value of up to 64
-        KiB.  Raises ValueError or TypeError for an invalid argument.
+        KiB, or a value of the set's ``data_type``.  Raises ValueError or TypeError for an invalid
+        argument.
         """
         return self._wait(self._core.add, name, data)
 
@@ -733,11 +736,11 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
         """
         return self._wait(self._core.remove, name)
 
-    def get(self, name: str) -> AssignmentInfo | None:
+    def get(self, name: str) -> AssignmentInfo[Data] | None:
         """Return an :class:`AssignmentInfo` for the item ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
-    def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo]:
+    def list(self, prefix: str = "", *, failing: bool = False) -> list[AssignmentInfo[Data]]:
         """Return an :class:`AssignmentInfo` for each item whose name starts with ``prefix``.
 
         The list is sorted by name.  With ``failing=True``, it includes only items that have an
@@ -751,7 +754,7 @@ class Assignments(Facade, core="uring.client.assignments.assignments.Assignments
 
     def run(
         self,
-        work: Callable[[Assignment], Any],
+        work: Callable[[Assignment[Data]], Any],
         stop_within: float | None = None,
         *,
         max_items: int | None = None,
@@ -959,6 +962,25 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
         return self._core.concurrency_key
 
 
+class TimerRun(Run, Generic[Data], core="uring.client.jobs.timers.timer_run.TimerRun"):
+    """The :class:`Run` of a timer.
+
+    Annotate a job's argument as ``TimerRun[T]``, where ``T`` is the ``data_type`` of the timer set.
+    """
+
+    _core: CoreTimerRun[Data]
+
+    @property
+    def timer(self) -> str:
+        """The name of the timer."""
+        return self._core.timer
+
+    @property
+    def data(self) -> Data:
+        """The ``data`` with which the timer was set."""
+        return self._core.data
+
+
 class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
     """A recurring job, returned by :meth:`Client.schedule`.
 
@@ -1051,14 +1073,14 @@ class Schedule(Facade, core="uring.client.jobs.schedules.schedule.Schedule"):
         self._wait(self._core.remove)
 
 
-class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
+class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers"):
     """A named set of timers, returned by :meth:`Client.timers`.
 
     Any process can :meth:`set` or :meth:`cancel` a timer.  When a timer is due, its job runs in one
     of the processes that have called :meth:`run`.
     """
 
-    _core: CoreTimers
+    _core: CoreTimers[Data]
 
     @property
     def name(self) -> str:
@@ -1088,10 +1110,10 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         every: float | timedelta | None = None,
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last"] = "last",
-        data: Any = None,
+        data: Data | None = None,
         replace: Replace = True,
         concurrency_key: str | None = None,
-    ) -> Timer:
+    ) -> Timer[Data]:
         """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
         Pass exactly one of ``after``, ``at``, ``cron`` and ``every``.  Setting a recurring timer
@@ -1106,6 +1128,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         :param missed: What a recurring timer does about runs that were missed during downtime.
             "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
+            If the set has a ``data_type``, the value must be of that type.
         :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
             a timer that is waiting, also for a retry, is returned unchanged, but one that is
             running or has failed for good is replaced.  A run then always starts after this call.
@@ -1126,7 +1149,9 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
             concurrency_key=concurrency_key,
         )
 
-    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: Replace = True) -> None:
+    def set_many(
+        self, timers: Mapping[str, TimerArguments[Data]], *, replace: Replace = True
+    ) -> None:
         """Set many timers efficiently.
 
         ``timers`` maps each timer's name to the keyword arguments for :meth:`set`, as in
@@ -1172,17 +1197,17 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
         """
         return self._wait(self._core.history, name)
 
-    def get(self, name: str) -> Timer | None:
+    def get(self, name: str) -> Timer[Data] | None:
         """Return the :class:`Timer` called ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
-    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
         return self._wait(self._core.list, prefix, limit=limit)
 
     def run(
         self,
-        job: Callable[[Run], JobResult],
+        job: TimerJob[Data],
         *,
         concurrency: int = CONCURRENCY,
         retries: int = 0,
@@ -1230,7 +1255,7 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
 
     def start(
         self,
-        job: Callable[[Run], JobResult],
+        job: TimerJob[Data],
         *,
         concurrency: int = CONCURRENCY,
         retries: int = 0,
@@ -1261,14 +1286,14 @@ class Timers(Facade, core="uring.client.jobs.timers.timers.Timers"):
     def local_run(
         self,
         name: str,
-        data: Any = None,
+        data: Data | None = None,
         due: datetime | None = None,
         token: int = 1,
         *,
         is_last_attempt: bool = True,
         concurrency_key: str | None = None,
-    ) -> Run:
-        """Return a :class:`Run` that a unit test can pass to the job without a cluster.
+    ) -> TimerRun[Data]:
+        """Return a :class:`TimerRun` that a unit test can pass to the job without a cluster.
 
         ``name`` becomes the run's ``timer`` attribute, and the other arguments become the
         attributes of the same name.  ``due`` defaults to now.  The run's ``is_held`` is always
@@ -2023,8 +2048,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         )
 
     def timers(
-        self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
-    ) -> Timers:
+        self,
+        name: str,
+        *,
+        ttl: float = TTL_SECONDS,
+        keep: float | timedelta | None = None,
+        data_type: type[Data] | None = None,
+    ) -> Timers[Data]:
         """Return the set of :class:`Timers` called ``name``.
 
         Any process can set, cancel or run the timers in the set.
@@ -2034,8 +2064,10 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  This setting is stored in the cluster and applies to all processes.  None
             leaves it unchanged, and 0 turns the history off.
+        :param data_type: The type of the timers' data, such as a dataclass, a TypedDict, or a class
+            of attrs, msgspec or pydantic.  The data is stored as plain JSON.
         """
-        return self._call(self._core.timers, name, ttl=ttl, keep=keep)
+        return self._call(self._core.timers, name, ttl=ttl, keep=keep, data_type=data_type)
 
     def run_schedules(self) -> None:
         """Wait until all schedules and timer sets running in the background have stopped.
@@ -2114,7 +2146,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         value: str = "",
         silent_for: float | None = None,
         on_stuck: Literal["kill"] | None = None,
-    ) -> Assignments:
+        data_type: type[Data] | None = None,
+    ) -> Assignments[Data]:
         """Return :class:`Assignments`, a set of named items that are divided among workers.
 
         Each item is owned by one worker at a time.  The keyword arguments describe this worker, and
@@ -2124,6 +2157,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         :param assignments: The name of the set.
         :param count: How many partitions to spread the items over, rounded up to a power of two.
             This is also the maximum number of workers that can own items.
+        :param data_type: The type of the items' data, such as a dataclass, a TypedDict, or a class
+            of attrs, msgspec or pydantic.  The data is stored as plain JSON.
         """
         return self._call(
             self._core.assignments,
@@ -2137,6 +2172,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             value=value,
             silent_for=silent_for,
             on_stuck=on_stuck,
+            data_type=data_type,
         )
 
     def partitions(

@@ -39,7 +39,7 @@ class Job:
     """A declared job: either a scheduled function or the handler for a timer set."""
 
     name: str
-    function: Callable[[Run], object]
+    function: Callable[[Any], object]
     atomic: bool
     using: str
 

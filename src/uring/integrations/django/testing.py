@@ -10,14 +10,13 @@ from typing import TYPE_CHECKING, Any
 from unittest import TestCase, TestResult
 
 from uring.errors import NotFound
-from uring.integrations.django.conversions import as_aware, as_json
+from uring.integrations.django.conversions import as_aware
 from uring.integrations.django.inline_worker import apply_timer_changes
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.schedules import ScheduledJob
 from uring.integrations.django.timer_sets import Handler
 
 if TYPE_CHECKING:
-    from uring.client.sync import Run
     from uring.testbed.node import UringNode
 
     _Base = TestCase
@@ -71,7 +70,7 @@ class UringMixin(_Base):
 
 
 def run_job(
-    function: Callable[[Run], object],
+    function: Callable[[Any], object],
     timer: str | None = None,
     *,
     data: Any = _STORED,
@@ -113,7 +112,9 @@ def run_job(
             if concurrency_key is None:
                 concurrency_key = found.concurrency_key
         timers = job.timer_set._timers
-        run = timers.local_run(timer, as_json(data), due, concurrency_key=concurrency_key)
+        run = timers.local_run(
+            timer, job.timer_set._as_data(data), due, concurrency_key=concurrency_key
+        )
     else:
         raise ValueError(
             f"{function!r} is not a job of this kind; call run_job(function) for a schedule, and "

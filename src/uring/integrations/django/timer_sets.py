@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack
 
 from attrs import frozen
 from django.conf import settings
@@ -13,6 +13,7 @@ from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import Replace, TimerArguments
+from uring.client.values import Data
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.job_connections import call_and_clean_up
@@ -31,12 +32,13 @@ from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, ro
 if TYPE_CHECKING:
     from uring.client.sync import PastRun, Run, Timer, Timers
     from uring.client.sync.facade import JobResult
+    from uring.client.sync.job_types import TimerJob
 
-F = TypeVar("F", bound="Callable[[Run], JobResult]")
+F = TypeVar("F", bound="TimerJob[Any]")
 
 
 @frozen
-class TimerSet:
+class TimerSet(Generic[Data]):
     """A named set of timers whose changes commit with the current Django transaction.
 
     Create one with :func:`timers`, and register the function that runs its timers with
@@ -47,26 +49,41 @@ class TimerSet:
     ttl: float
     using: str | None = None
     keep: float | timedelta | None = None
+    data_type: type[Data] | None = None
 
     @property
-    def _timers(self) -> Timers:
-        return client.timers(prefixed(self.name), ttl=self.ttl, keep=self.keep)
+    def _timers(self) -> Timers[Data]:
+        return client.timers(
+            prefixed(self.name), ttl=self.ttl, keep=self.keep, data_type=self.data_type
+        )
 
-    def set(self, name: str, **options: Unpack[TimerArguments]) -> Timer | None:
+    def _as_data(self, data: Any) -> Any:
+        return as_json(data) if self.data_type is None else data
+
+    def _for_client(self, options: TimerArguments[Data]) -> TimerArguments[Data]:
+        if not isinstance(options, Mapping):
+            return options  # the client refuses it
+        at = as_aware(options.get("at"))
+        data = self._as_data(options.get("data"))
+        return {"zone": settings.TIME_ZONE or "UTC", **options, "at": at, "data": data}
+
+    def set(self, name: str, **options: Unpack[TimerArguments[Data]]) -> Timer[Data] | None:
         """Create or replace the timer ``name``.
 
         Takes the same options as :meth:`uring.client.sync.Timers.set`, but ``zone`` defaults to
-        Django's ``TIME_ZONE``.  UUIDs, decimals, dates and times in ``data`` are converted to
-        strings.
+        Django's ``TIME_ZONE``.  Without a ``data_type``, UUIDs, decimals, dates and times in
+        ``data`` are converted to strings.
 
         Inside a transaction, the change takes effect on commit, and this method returns None.
         Otherwise, it takes effect immediately, and this method returns the timer.
         """
-        timers, given = self._timers, _for_client(options)
+        timers, given = self._timers, self._for_client(options)
         rows = rows_to_set(timers, name, given)
         return change_timers(timers.name, self.using, rows, partial(timers.set, name, **given))
 
-    def set_many(self, timers: Mapping[str, TimerArguments], *, replace: Replace = True) -> None:
+    def set_many(
+        self, timers: Mapping[str, TimerArguments[Data]], *, replace: Replace = True
+    ) -> None:
         """Set many timers, given a mapping from each name to its options for :meth:`set`.
 
         Inside a transaction, the changes take effect on commit.  ``replace`` has the same meaning
@@ -74,7 +91,7 @@ class TimerSet:
         """
         own = self._timers
         if isinstance(timers, Mapping):
-            timers = {name: _for_client(options) for name, options in timers.items()}
+            timers = {name: self._for_client(options) for name, options in timers.items()}
         rows = rows_to_set_many(own, timers, replace)
         change_timers(own.name, self.using, rows, partial(own.set_many, timers, replace=replace))
 
@@ -107,14 +124,14 @@ class TimerSet:
         """
         return self._timers.history(name)
 
-    def get(self, name: str) -> Timer | None:
+    def get(self, name: str) -> Timer[Data] | None:
         """Return the timer ``name``, or None if it does not exist.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
         """
         return self._timers.get(name)
 
-    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
@@ -131,7 +148,7 @@ class TimerSet:
         """Register the decorated function as the job for this set's timers.
 
         Whenever a timer is due, ``manage.py uring_worker`` calls the function with one argument,
-        the :class:`~uring.client.sync.Run`.
+        the :class:`~uring.client.sync.TimerRun`.
 
         :param atomic: If True, the function runs in a database transaction that also records the
             run, so each run's changes are committed only once.
@@ -164,7 +181,8 @@ def timers(
     ttl: float = TTL_SECONDS,
     using: str | None = None,
     keep: float | timedelta | None = None,
-) -> TimerSet:
+    data_type: type[Data] | None = None,
+) -> TimerSet[Data]:
     """Return the :class:`TimerSet` called ``name``.
 
     If you set or cancel a timer inside a transaction, the change takes effect only if the
@@ -175,15 +193,9 @@ def timers(
         database has an open transaction.
     :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
         timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
+    :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
     """
-    return TimerSet(name, ttl, using, keep)
-
-
-def _for_client(options: TimerArguments) -> TimerArguments:
-    if not isinstance(options, Mapping):
-        return options  # the client refuses it
-    at, data = as_aware(options.get("at")), as_json(options.get("data"))
-    return {"zone": settings.TIME_ZONE or "UTC", **options, "at": at, "data": data}
+    return TimerSet(name, ttl, using, keep, data_type)
 
 
 @frozen(kw_only=True)
@@ -197,7 +209,7 @@ class Handler(Job):
 
     def check(self) -> None:
         super().check()
-        self.timer_set._timers.check("name", after=0)
+        _ = self.timer_set._timers  # the client checks the arguments of the set
         check_handler_options(self.options)
 
     def work(self, run: Run) -> Any:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from uring.client.data_types import UNTYPED
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import TimerChange
 from uring.client.jobs.timers.records import Replace
@@ -20,18 +21,19 @@ from uring.integrations.sql.outbox_table import Row, timer_digest
 
 def rows_to_set(timers: Any, name: str, given: Mapping[str, Any]) -> list[Row]:
     now = job_time(core_of(timers)._context)
-    return [_row(timers, prepare_change(now, name, given), now, given)]
+    change = prepare_change(now, name, given, core_of(timers)._data_type)
+    return [_row(timers, change, now, given)]
 
 
 def rows_to_set_many(timers: Any, given: Mapping[str, Any], replace: Replace) -> list[Row]:
     now = job_time(core_of(timers)._context)
-    changes = prepare_changes(now, given, replace)
+    changes = prepare_changes(now, given, replace, core_of(timers)._data_type)
     return [_row(timers, change, now, given[change.name]) for change in changes]
 
 
 def rows_to_cancel(timers: Any, name: str) -> list[Row]:
     now = job_time(core_of(timers)._context)
-    prepare_change(now, name, {"after": 0})
+    prepare_change(now, name, {"after": 0}, UNTYPED)
     return [_row(timers, TimerChange(name, None), now, {})]
 
 

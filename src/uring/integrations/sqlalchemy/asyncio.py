@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
 
 from sqlalchemy import MetaData
 from sqlalchemy.util import greenlet_spawn
@@ -16,8 +16,10 @@ from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
+from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
+from uring.client.values import Data
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
@@ -30,6 +32,7 @@ if TYPE_CHECKING:  # the import needs greenlet, which blocking programs may lack
     from sqlalchemy.ext.asyncio import AsyncSession
 
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
+Handler = TypeVar("Handler", bound=Callable[[TimerRun[Any], Any], Awaitable[object]])
 
 
 class AsyncDatabase:
@@ -63,17 +66,25 @@ class AsyncDatabase:
         self._worker = Worker(self._jobs)
 
     def timers(
-        self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
-    ) -> AsyncTimerSet:
+        self,
+        name: str,
+        *,
+        ttl: float = TTL_SECONDS,
+        keep: float | timedelta | None = None,
+        data_type: type[Data] | None = None,
+    ) -> AsyncTimerSet[Data]:
         """Return the :class:`AsyncTimerSet` called ``name``, whose changes commit with a session.
 
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
+        :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
         """
         core = self._core
-        make = partial(core.client.timers, core.prefixed(name), ttl=ttl, keep=keep)
+        make = partial(
+            core.client.timers, core.prefixed(name), ttl=ttl, keep=keep, data_type=data_type
+        )
         return AsyncTimerSet(self._jobs, make)
 
     def schedule(
@@ -152,7 +163,7 @@ class AsyncDatabase:
 
     async def run_job(
         self,
-        function: Callable[[Run, Any], Awaitable[object]],
+        function: Callable[..., Awaitable[object]],
         timer: str | None = None,
         *,
         data: Any = STORED,
@@ -180,19 +191,19 @@ class AsyncDatabase:
         await greenlet_spawn(self._core.outbox.flush_all)
 
 
-class AsyncTimerSet:
+class AsyncTimerSet(Generic[Data]):
     """A named set of timers, returned by :meth:`AsyncDatabase.timers`.
 
     Each change takes effect when the ``session`` that you pass commits.  If you pass None as the
     session, the change takes effect immediately.
     """
 
-    def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers]) -> None:
+    def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers[Data]]) -> None:
         self._jobs, self._core, self._make_timers = jobs, jobs.core, make_timers
         self.name = make_timers().name
 
     async def set(
-        self, session: AsyncSession | None, name: str, **options: Unpack[TimerArguments]
+        self, session: AsyncSession | None, name: str, **options: Unpack[TimerArguments[Data]]
     ) -> None:
         """Create or replace the timer ``name`` when ``session`` commits.
 
@@ -204,7 +215,7 @@ class AsyncTimerSet:
     async def set_many(
         self,
         session: AsyncSession | None,
-        timers: Mapping[str, TimerArguments],
+        timers: Mapping[str, TimerArguments[Data]],
         *,
         replace: Replace = True,
     ) -> None:
@@ -231,14 +242,14 @@ class AsyncTimerSet:
         """
         return await self._make_timers().history(name)
 
-    async def get(self, name: str) -> Timer | None:
+    async def get(self, name: str) -> Timer[Data] | None:
         """Return the timer ``name``, or None if it does not exist.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
         """
         return await self._make_timers().get(name)
 
-    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
@@ -253,7 +264,7 @@ class AsyncTimerSet:
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return await self._make_timers().retry_failed(prefix)
 
-    def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:
+    def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[Handler], Handler]:
         """Register the decorated ``function(run, session)`` as the job for this set's timers.
 
         The session is committed when the function returns, so the function must not commit it.  The

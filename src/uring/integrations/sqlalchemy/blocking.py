@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
 
 from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
@@ -15,6 +15,7 @@ from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.sync import Client, Lock, Run, Timers
+from uring.client.values import Data
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
@@ -25,8 +26,10 @@ from uring.integrations.sqlalchemy.worker import Worker
 
 if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
+    from uring.client.sync.job_types import AnyTimerRun
 
 F = TypeVar("F", bound="Callable[[Run, Any], JobResult]")
+Handler = TypeVar("Handler", bound="Callable[[AnyTimerRun, Any], JobResult]")
 
 
 class Database:
@@ -62,17 +65,25 @@ class Database:
         self._worker = Worker(self._jobs)
 
     def timers(
-        self, name: str, *, ttl: float = TTL_SECONDS, keep: float | timedelta | None = None
-    ) -> TimerSet:
+        self,
+        name: str,
+        *,
+        ttl: float = TTL_SECONDS,
+        keep: float | timedelta | None = None,
+        data_type: type[Data] | None = None,
+    ) -> TimerSet[Data]:
         """Return the :class:`TimerSet` called ``name``, whose changes commit with a session.
 
         :param ttl: If a worker's machine fails, other workers retry its jobs after this many
             seconds.
         :param keep: How long to keep a history of attempts and cancellations, in seconds or as a
             timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
+        :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
         """
         core = self._core
-        make = partial(core.client.timers, core.prefixed(name), ttl=ttl, keep=keep)
+        make = partial(
+            core.client.timers, core.prefixed(name), ttl=ttl, keep=keep, data_type=data_type
+        )
         return TimerSet(self._jobs, make)
 
     def schedule(
@@ -143,7 +154,7 @@ class Database:
 
     def run_job(
         self,
-        function: Callable[[Run, Any], object],
+        function: Callable[..., object],
         timer: str | None = None,
         *,
         data: Any = STORED,
@@ -171,18 +182,20 @@ class Database:
         self._core.outbox.flush_all()
 
 
-class TimerSet:
+class TimerSet(Generic[Data]):
     """A named set of timers, returned by :meth:`Database.timers`.
 
     Each change takes effect when the ``session`` that you pass commits.  If you pass None as the
     session, the change takes effect immediately.
     """
 
-    def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers]) -> None:
+    def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers[Data]]) -> None:
         self._jobs, self._core, self._make_timers = jobs, jobs.core, make_timers
         self.name = make_timers().name
 
-    def set(self, session: Session | None, name: str, **options: Unpack[TimerArguments]) -> None:
+    def set(
+        self, session: Session | None, name: str, **options: Unpack[TimerArguments[Data]]
+    ) -> None:
         """Create or replace the timer ``name`` when ``session`` commits.
 
         If ``session`` is None, the timer is set immediately.  Takes the same options as
@@ -193,7 +206,7 @@ class TimerSet:
     def set_many(
         self,
         session: Session | None,
-        timers: Mapping[str, TimerArguments],
+        timers: Mapping[str, TimerArguments[Data]],
         *,
         replace: Replace = True,
     ) -> None:
@@ -220,14 +233,14 @@ class TimerSet:
         """
         return self._make_timers().history(name)
 
-    def get(self, name: str) -> Timer | None:
+    def get(self, name: str) -> Timer[Data] | None:
         """Return the timer ``name``, or None if it does not exist.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
         """
         return self._make_timers().get(name)
 
-    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
@@ -242,7 +255,7 @@ class TimerSet:
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return self._make_timers().retry_failed(prefix)
 
-    def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[F], F]:
+    def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[Handler], Handler]:
         """Register the decorated ``function(run, session)`` as the job for this set's timers.
 
         The session is committed when the function returns, so the function must not commit it.  The

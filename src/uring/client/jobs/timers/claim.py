@@ -8,12 +8,12 @@ from typing import Any
 
 from uring.client.errors import InvalidValue
 from uring.client.jobs.execution import Execution, Progress
-from uring.client.jobs.run import Run
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Found, Step, all_hold
 from uring.client.jobs.timers.isolation_mark import mark_claim
 from uring.client.jobs.timers.release import OwnRelease
 from uring.client.jobs.timers.state import WorkerState
+from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
@@ -120,11 +120,12 @@ class Claim(Step):
         except InvalidValue as error:
             release.queue_unusable(error)
             return
-        run = Run(
+        run: TimerRun = TimerRun(
             state.context, lease, self._key, state.name, begun.run_id, due, begun.attempts, token
         )
         run.timer = self.name
         run.data = data
+        run._data_type = state.data_type
         run.concurrency_key = info.concurrency_key
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
         execution = Execution(state.job, run, lease, progress, partial(release.queue_result, begun))

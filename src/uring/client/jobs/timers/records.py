@@ -5,15 +5,17 @@ from __future__ import annotations
 import math
 import os
 from datetime import datetime, timedelta
-from typing import Any, Final, Literal, TypeAlias, TypedDict
+from typing import Any, Final, Generic, Literal, TypeAlias, TypedDict
 from zoneinfo import ZoneInfo
 
 import msgspec
 from attrs import field, frozen
 
 from uring.client.argument_checks import check_name, check_seconds, encode_data
+from uring.client.data_types import UNTYPED, DataType
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
+from uring.client.values import Data
 from uring.recipes.due_times import TIME_MAX, Timetable
 from uring.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
 from uring.recipes.timers import Record
@@ -43,25 +45,26 @@ def check_concurrency_key(key: Any) -> str | None:
     return check_name("concurrency_key", key, CONCURRENCY_KEY_BYTES_MAX)
 
 
-class TimerArguments(TypedDict, total=False):
+class TimerArguments(TypedDict, Generic[Data], total=False):
     after: float | timedelta | None
     at: datetime | None
     cron: str | None
     every: float | timedelta | None
     zone: str | ZoneInfo
     missed: Literal["all", "last"]
-    data: Any
+    data: Data
     replace: Replace
     concurrency_key: str | None
 
 
 @frozen
-class Timer:
+class Timer(Generic[Data]):
     """A timer that is waiting, running, or has failed for good.
 
     :ivar name: The name of the timer.
     :ivar due: The scheduled time of the current or next run.
-    :ivar data: The data that is passed to the job as ``run.data``.
+    :ivar data: The data that is passed to the job as ``run.data``.  If it does not fit the set's
+        ``data_type``, this is the stored JSON, and ``error`` is set.
     :ivar error: The error from the last attempt, or None.
     :ivar cron: The cron expression of a recurring timer, or None.
     :ivar every: The interval of a recurring timer in seconds, or None.
@@ -77,7 +80,7 @@ class Timer:
 
     name: str
     due: datetime
-    data: Any
+    data: Data
     error: str | None
     cron: str | None
     every: float | None
@@ -90,10 +93,10 @@ class Timer:
     concurrency_key: str | None = None
 
 
-def as_timer(name: str, record: Record) -> Timer:
+def as_timer(name: str, record: Record, data_type: DataType = UNTYPED) -> Timer:
     timetable, error = record.timetable, record.error
     try:
-        data = record.decode_data()
+        data, error = data_type.for_listing(record.decode_data(), error)
     except InvalidValue as problem:
         data, error = None, str(problem)
     return Timer(

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
 
+from uring.client.data_types import DataType
 from uring.client.jobs.job import Job
 from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.session import JobSession
@@ -28,6 +29,7 @@ class WorkerState:
     selection: Selection
     exchange: Exchange
     threads: ReusedThreads
+    data_type: DataType
     keep: int | None = None
     """The milliseconds for which the history is kept; None until that is known."""
     has_added_history: bool = False

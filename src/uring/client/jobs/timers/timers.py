@@ -6,7 +6,7 @@ import math
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeAlias, TypeVar
 from zoneinfo import ZoneInfo
 
 from uring.client.argument_checks import (
@@ -16,13 +16,13 @@ from uring.client.argument_checks import (
     check_text,
     check_ttl,
 )
+from uring.client.data_types import DataType
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.backoff import Backoff, check_delay
 from uring.client.jobs.job import Job
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.jobs.past_run import PastRun
 from uring.client.jobs.retry_options import Options
-from uring.client.jobs.run import Run
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (
@@ -43,9 +43,11 @@ from uring.client.jobs.timers.records import (
     check_replace,
     make_record,
 )
+from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.key_calls import KeyCalls
 from uring.client.rate_limits.rate_limit import RateLimit
+from uring.client.values import Data
 from uring.errors import UringError
 from uring.recipes.keyed_timers import PERIOD_MS
 from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
@@ -58,7 +60,7 @@ T = TypeVar("T")
 MaybeAwaitable: TypeAlias = T | Awaitable[T]
 
 
-class Timers(Service):
+class Timers(Service, Generic[Data]):
     """A named set of timers, returned by :meth:`uring.client.Client.timers`.
 
     Any process can :meth:`set` or :meth:`cancel` a timer.  When a timer is due, its job runs in one
@@ -66,13 +68,19 @@ class Timers(Service):
     """
 
     def __init__(
-        self, context: Context, name: str, ttl: float, keep: float | timedelta | None
+        self,
+        context: Context,
+        name: str,
+        ttl: float,
+        keep: float | timedelta | None,
+        data_type: Any = None,
     ) -> None:
         super().__init__(context)
         if "/" in check_name("the name of a set of timers", name, SET_NAME_BYTES_MAX):
             raise InvalidValue(f"the name of a set of timers cannot contain a slash: {name!r}")
         self.name, self._keys, self._ttl = name, Keys(name), check_ttl(ttl)
         self._keep = None if keep is None else math.ceil(check_delay("keep", keep) * 1000)
+        self._data_type = DataType(data_type)
         self._worker: TimerWorker | None = None
 
     # -- from any process ------------------------------------------------------------------------
@@ -87,10 +95,10 @@ class Timers(Service):
         every: float | timedelta | None = None,
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last"] = "last",
-        data: Any = None,
+        data: Data | None = None,
         replace: Replace = True,
         concurrency_key: str | None = None,
-    ) -> Timer:
+    ) -> Timer[Data]:
         """Create or replace the timer ``name``, and return it as a :class:`Timer`.
 
         Pass exactly one of ``after``, ``at``, ``cron`` and ``every``.  Setting a recurring timer
@@ -105,6 +113,7 @@ class Timers(Service):
         :param missed: What a recurring timer does about runs that were missed during downtime.
             "all" executes each of them, and "last" executes only the most recent one.
         :param data: A JSON-serializable value of up to 64 KiB, passed to the job as ``run.data``.
+            If the set has a ``data_type``, the value must be of that type.
         :param replace: If False, an existing timer is returned unchanged.  With "unless_waiting",
             a timer that is waiting, also for a retry, is returned unchanged, but one that is
             running or has failed for good is replaced.  A run then always starts after this call.
@@ -112,12 +121,13 @@ class Timers(Service):
             tenant.  Keys take turns, and ``per_key`` of :meth:`run` limits the runs of each.
         """
         now = job_time(self._context)
-        record = make_record(now, after, at, cron, every, zone, missed, data, concurrency_key)
+        plain = self._data_type.to_json(data)
+        record = make_record(now, after, at, cron, every, zone, missed, plain, concurrency_key)
         change = TimerChange(_check_name(name), record, check_replace(replace))
-        return as_timer(name, (await self._change(change)).stored or record)
+        return as_timer(name, (await self._change(change)).stored or record, self._data_type)
 
     async def set_many(
-        self, timers: Mapping[str, TimerArguments], *, replace: Replace = True
+        self, timers: Mapping[str, TimerArguments[Data]], *, replace: Replace = True
     ) -> None:
         """Set many timers efficiently.
 
@@ -129,7 +139,7 @@ class Timers(Service):
         ``unconfirmed`` attribute, because the other timers may have run already.
         """
         changes = []
-        for change in prepare_changes(job_time(self._context), timers, replace):
+        for change in prepare_changes(job_time(self._context), timers, replace, self._data_type):
             changes.append(change)
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
@@ -145,7 +155,7 @@ class Timers(Service):
 
         This method sends no request.
         """
-        prepare_change(job_time(self._context), name, arguments)
+        prepare_change(job_time(self._context), name, arguments, self._data_type)
 
     async def cancel(self, name: str) -> bool:
         """Delete the timer ``name``, and return whether it existed.
@@ -194,13 +204,13 @@ class Timers(Service):
         now = now_ms(self._context)
         return await read_history(self._context.calls, self._keys, _check_name(name), now)
 
-    async def get(self, name: str) -> Timer | None:
+    async def get(self, name: str) -> Timer[Data] | None:
         """Return the :class:`Timer` called ``name``, or None if it does not exist."""
         value = await self._context.calls.get(self._keys.timer + _check_name(name))
         record = None if value is None else Record.decode(value)
-        return None if record is None else as_timer(name, record)
+        return None if record is None else as_timer(name, record, self._data_type)
 
-    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer]:
+    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
         most = None if limit is None else check_number("limit", limit, 1)
         prefix, cursor, found = self._keys.timer + check_text("prefix", prefix), None, []
@@ -208,7 +218,8 @@ class Timers(Service):
             page = await self._context.calls.page(prefix, cursor, min(most or 1000, 1000))
             for item in page.items:
                 if (record := Record.decode(item.value)) is not None:
-                    found.append(as_timer(item.key.removeprefix(self._keys.timer), record))
+                    name = item.key.removeprefix(self._keys.timer)
+                    found.append(as_timer(name, record, self._data_type))
             cursor = page.cursor
             if cursor is None or (most is not None and len(found) >= most):
                 return found[:most]
@@ -217,7 +228,7 @@ class Timers(Service):
 
     async def run(
         self,
-        job: Callable[[Run], Awaitable[Any]],
+        job: Callable[[TimerRun[Data]], Awaitable[Any]],
         *,
         concurrency: int = CONCURRENCY,
         retries: int = 0,
@@ -256,7 +267,7 @@ class Timers(Service):
 
     def start(
         self,
-        job: Callable[[Run], Awaitable[Any]],
+        job: Callable[[TimerRun[Data]], Awaitable[Any]],
         *,
         concurrency: int = CONCURRENCY,
         retries: int = 0,
@@ -278,24 +289,26 @@ class Timers(Service):
     def local_run(
         self,
         name: str,
-        data: Any = None,
+        data: Data | None = None,
         due: datetime | None = None,
         token: int = 1,
         *,
         is_last_attempt: bool = True,
         concurrency_key: str | None = None,
-    ) -> Run:
-        """Return a :class:`Run` that a unit test can pass to the job without a cluster.
+    ) -> TimerRun[Data]:
+        """Return a :class:`TimerRun` that a unit test can pass to the job without a cluster.
 
         ``name`` becomes the run's ``timer`` attribute, and the other arguments become the
         attributes of the same name.  ``due`` defaults to now.  The run's ``is_held`` is always
         True.
         """
         now, after = job_time(self._context), 0 if due is None else None
-        record = make_record(now, after, due, None, None, "UTC", "last", data, concurrency_key)
-        timer, key = as_timer(_check_name(name), record), self._keys.run + name
+        plain = self._data_type.to_json(data)
+        record = make_record(now, after, due, None, None, "UTC", "last", plain, concurrency_key)
+        timer = as_timer(_check_name(name), record, self._data_type)
+        key = self._keys.run + name
         token = check_number("token", token, 1)
-        return Run(
+        return TimerRun(
             self._context,
             None,
             key,
@@ -312,13 +325,15 @@ class Timers(Service):
 
     def _begin(
         self,
-        function: Callable[[Run], Any],
+        function: Callable[[Any], Any],
         limits: Limits,
         options: Options,
         waiter: Waiter | None,
     ) -> None:
         def serve(job: Job) -> Awaitable[None]:
-            self._worker = TimerWorker(self._context, self.name, self._ttl, job, limits)
+            self._worker = TimerWorker(
+                self._context, self.name, self._ttl, job, limits, self._data_type
+            )
             return self._worker.serve(self._keep)
 
         self._start(function, options, serve, waiter)
@@ -346,23 +361,26 @@ class Timers(Service):
             self._worker.wake()
 
 
-def prepare_change(now: float, name: str, arguments: Mapping[str, Any]) -> TimerChange:
+def prepare_change(
+    now: float, name: str, arguments: Mapping[str, Any], data_type: DataType
+) -> TimerChange:
     defaults = Timers.set.__kwdefaults__ or {}
     if unknown := arguments.keys() - defaults.keys():
         raise TypeError(f"set() got an unexpected keyword argument {min(unknown)!r}")
     given = {**defaults, **arguments}
+    given["data"] = data_type.to_json(given["data"])
     replace = check_replace(given.pop("replace"))
     return TimerChange(_check_name(name), make_record(now, **given), replace)
 
 
 def prepare_changes(
-    now: float, timers: Mapping[str, Mapping[str, Any]], replace: Replace
+    now: float, timers: Mapping[str, Mapping[str, Any]], replace: Replace, data_type: DataType
 ) -> Iterator[TimerChange]:
     if not isinstance(timers, Mapping):
         raise InvalidType("set_many needs a dictionary, such as {'order/17': {'after': 60}}")
     for name, arguments in list(timers.items()):
         try:
-            yield prepare_change(now, name, {"replace": replace, **arguments})
+            yield prepare_change(now, name, {"replace": replace, **arguments}, data_type)
         except (ValueError, TypeError) as error:
             kind = InvalidType if isinstance(error, TypeError) else InvalidValue
             raise kind(f"the timer {name!r:.100}: {error}") from None

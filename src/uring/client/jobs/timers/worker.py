@@ -16,6 +16,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
+from uring.client.data_types import DataType
 from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
@@ -52,7 +53,9 @@ class TimerWorker(JobSession):
     that were running.
     """
 
-    def __init__(self, context: Context, name: str, ttl: float, job: Job, limits: Limits) -> None:
+    def __init__(
+        self, context: Context, name: str, ttl: float, job: Job, limits: Limits, data_type: DataType
+    ) -> None:
         keys = Keys(name)
         super().__init__(context, keys.worker, ttl, job.options.silent_for)
         self._layout = keys
@@ -64,7 +67,7 @@ class TimerWorker(JobSession):
         threads = ReusedThreads(self.runtime._run_in_thread)
         self._selection = Selection(context, self, name, limits, threads.run, self._note_news)
         self._shared = WorkerState(
-            context, name, keys, job, self, self._selection, self._exchange, threads
+            context, name, keys, job, self, self._selection, self._exchange, threads, data_type
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)

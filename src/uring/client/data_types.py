@@ -1,0 +1,116 @@
+"""Converts the data of timers and items between the program's own type and plain JSON."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+from attrs import frozen
+
+from uring.client.errors import InvalidType, InvalidValue
+from uring.client.transport import json_text
+
+if TYPE_CHECKING:
+    from collections.abc import Hashable
+
+_SUPPORTED = "a dataclass, a TypedDict, or a class of attrs, msgspec or pydantic"
+
+
+@frozen
+class DataType:
+    """The ``data_type`` of a set.  If ``kind`` is None, data is passed on unchanged."""
+
+    kind: Any = None
+
+    def __attrs_post_init__(self) -> None:
+        if self.kind is None:
+            return
+        try:
+            _check_kind(self.kind)
+        except (TypeError, NameError) as error:
+            raise InvalidType(f"cannot use {self.kind!r:.100} as data_type: {error}") from None
+
+    @property
+    def name(self) -> str:
+        return self.kind.__name__ if isinstance(self.kind, type) else repr(self.kind)
+
+    def to_json(self, value: Any) -> Any:
+        """Return ``value`` as plain JSON, or raise InvalidType if a job could not get it back."""
+        if self.kind is None:
+            return value
+        try:
+            plain = msgspec.to_builtins(value, str_keys=True, enc_hook=_dump_model)
+            # The constructor of a dataclass or a Struct does not check the types of its fields.
+            restored = self._convert(plain)
+        except (TypeError, ValueError, RecursionError, msgspec.MsgspecError) as error:
+            raise InvalidType(f"data must be of type {self.name}: {error}") from None
+        if not _has_same_type(value, restored):
+            raise InvalidType(f"data must be of type {self.name}, not {value!r:.100}")
+        return plain
+
+    def from_json(self, plain: Any) -> Any:
+        """Return stored data as the program's type, or raise InvalidValue."""
+        if self.kind is None:
+            return plain
+        try:
+            return self._convert(plain)
+        except Exception as error:  # the program's validators may raise anything
+            raise InvalidValue(f"the stored data does not fit {self.name}: {error}") from None
+
+    def for_listing(self, plain: Any, error: str | None) -> tuple[Any, str | None]:
+        """Return the data and the error to list.  Data that does not fit stays plain JSON."""
+        try:
+            return self.from_json(plain), error
+        except InvalidValue as problem:
+            return plain, error or str(problem)
+
+    def _convert(self, plain: Any) -> Any:
+        return msgspec.convert(plain, self.kind, str_keys=True, dec_hook=_load_model)
+
+
+UNTYPED = DataType()
+
+
+@lru_cache(maxsize=256)
+def _check_kind(kind: Hashable) -> None:
+    """Raise TypeError for an unsupported type.  The integrations ask again for each call."""
+    from msgspec.inspect import CustomType, type_info
+
+    info = type_info(kind)
+    if isinstance(info, CustomType) and not _is_model(info.cls):
+        raise TypeError(f"pass a type such as {_SUPPORTED}")
+    msgspec.json.Decoder(kind)
+
+
+def _has_same_type(value: Any, restored: Any) -> bool:
+    """Tell a dictionary, or an instance of another class, from the class that has its fields."""
+    if isinstance(value, list) and isinstance(restored, list):
+        return all(map(_has_same_type, value, restored))
+    if isinstance(value, int) and isinstance(restored, float):
+        return True
+    return isinstance(value, type(restored))
+
+
+def _is_model(kind: Any) -> bool:
+    """Recognize a pydantic model without importing pydantic."""
+    return isinstance(kind, type) and hasattr(kind, "model_validate_json")
+
+
+def _dump_model(value: Any) -> Any:
+    if not _is_model(type(value)):
+        raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
+    msgspec.to_builtins(value.model_dump(), enc_hook=_refuse_secret)
+    return value.model_dump(mode="json", by_alias=True, round_trip=True)
+
+
+def _refuse_secret(value: Any) -> None:
+    if hasattr(value, "get_secret_value"):
+        raise TypeError("pydantic would store a secret as asterisks; pass the secret's ID instead")
+
+
+def _load_model(kind: Any, plain: Any) -> Any:
+    if not _is_model(kind):
+        raise TypeError(f"{kind!r} cannot be read from JSON")
+    # A strict model accepts a date as a string only in JSON mode.
+    return kind.model_validate_json(json_text.encode(plain))

@@ -1,0 +1,109 @@
+"""``data_type`` converts between a program's own classes and the stored JSON."""
+
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import TypedDict
+from uuid import UUID
+
+import attrs
+import msgspec
+import pydantic
+from twisted.trial.unittest import SynchronousTestCase
+
+from uring.client.data_types import DataType
+from uring.client.transport import json_text
+
+
+@dataclass
+class Hook:
+    tenant: int
+    url: str = ""
+
+
+@attrs.frozen
+class AttrsHook:
+    tenant: int
+    url: str = ""
+
+
+class StructHook(msgspec.Struct):
+    tenant: int
+    url: str = ""
+
+
+class DictHook(TypedDict):
+    tenant: int
+    url: str
+
+
+class ModelHook(pydantic.BaseModel):
+    tenant: int
+    url: str = ""
+
+
+KINDS = (Hook, AttrsHook, StructHook, DictHook, ModelHook)
+
+
+class ConversionTests(SynchronousTestCase):
+    def stored_and_read(self, value, kind=None):
+        data_type = DataType(kind or type(value))
+        return data_type.from_json(json_text.decode(json_text.encode(data_type.to_json(value))))
+
+    def test_each_kind_of_class_is_stored_as_plain_json(self):
+        for kind in KINDS:
+            value = kind(tenant=7, url="u")
+            self.assertEqual(DataType(kind).to_json(value), {"tenant": 7, "url": "u"})
+            self.assertEqual(self.stored_and_read(value, kind), value)
+
+    def test_unknown_fields_are_ignored(self):
+        for kind in KINDS:
+            read = DataType(kind).from_json({"tenant": 7, "url": "u", "added": 1})
+            self.assertEqual(read, kind(tenant=7, url="u"))
+
+    def test_error_for_stored_data_names_the_field(self):
+        for kind in KINDS:
+            for plain in ({"url": "u"}, {"tenant": "seven", "url": "u"}):
+                error = self.assertRaises(ValueError, DataType(kind).from_json, plain)
+                self.assertIn("tenant", str(error))
+
+    def test_values_that_json_lacks_keep_their_types(self):
+        @dataclass
+        class Invoice:
+            id: UUID
+            amount: Decimal
+            sent: datetime
+            lines: dict[int, tuple[str, bytes]]
+            hook: ModelHook
+
+        sent = datetime(2030, 1, 2, 3, 4, 5, 6, UTC)
+        value = Invoice(UUID(int=1), Decimal("1.10"), sent, {1: ("a", b"\0")}, ModelHook(tenant=1))
+        self.assertEqual(self.stored_and_read(value), value)
+
+    def test_strict_model_with_an_alias_is_read_back(self):
+        class Event(pydantic.BaseModel, strict=True):
+            sent_at: datetime = pydantic.Field(alias="sentAt")
+
+        value = Event(sentAt=datetime(2030, 1, 1, tzinfo=UTC))
+        self.assertEqual(self.stored_and_read(value), value)
+
+    def test_value_of_another_type_is_rejected(self):
+        for value in (None, 7, {"tenant": 7}, AttrsHook(7), Hook("7"), object()):
+            error = self.assertRaises(TypeError, DataType(Hook).to_json, value)
+            self.assertIn("data must be of type Hook", str(error))
+        self.assertRaises(TypeError, DataType(list[Hook]).to_json, [{"tenant": 7}])
+        self.assertRaises(TypeError, DataType(int).to_json, True)
+
+    def test_int_is_accepted_as_a_float(self):
+        self.assertEqual(self.stored_and_read(1, float), 1.0)
+
+    def test_secret_is_rejected_rather_than_masked(self):
+        class Login(pydantic.BaseModel):
+            password: pydantic.SecretStr
+
+        error = self.assertRaises(TypeError, DataType(Login).to_json, Login(password="hunter2"))
+        self.assertIn("asterisks", str(error))
+
+    def test_unsupported_data_type_is_rejected_immediately(self):
+        for kind in (type("Plain", (), {}), Hook(7), "Hook", Hook | AttrsHook):
+            self.assertIn("as data_type", str(self.assertRaises(TypeError, DataType, kind)))
