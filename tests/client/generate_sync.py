@@ -77,9 +77,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING, overload
+from typing import TYPE_CHECKING, TypeAlias, overload
 
 from uring.client.sync.facade import Facade, JobResult
+'''
+TAIL = '''
+
+if TYPE_CHECKING:
+
+    class AnyTimerRun(TimerRun[Data], CoreTimerRun[Data]):  # type: ignore[misc, override]
+        """Lets a blocking job use the TimerRun of either this module or ``uring.client``."""
+
+    TimerJob: TypeAlias = Callable[[AnyTimerRun[Data]], JobResult]
 '''
 
 
@@ -229,7 +238,7 @@ def imports(body: str, kinds) -> str:
     needed = {it.id for part in evaluated for it in ast.walk(part) if isinstance(it, ast.Name)}
     used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
     used -= {kind.__name__ for kind in kinds} | {"Iterator", "overload", "partial", "Facade"}
-    origins = {"TimerJob": "uring.client.sync.job_types"}
+    origins: dict[str, str] = {}
     for owner in (each for kind in kinds for each in kind.__mro__):
         if owner.__module__.startswith("uring."):
             origins = names_of(owner.__module__) | origins
@@ -260,7 +269,7 @@ def generate() -> str:
     """Return the source, not yet formatted."""
     kinds = [load(name) for name in CLASSES]
     body = "\n\n".join(blocking_class(kind, kinds) for kind in kinds)
-    return f"{HEAD}{imports(body, kinds)}\n\n{body}"
+    return f"{HEAD}{imports(body, kinds)}\n\n{body}{TAIL}"
 
 
 if __name__ == "__main__":

@@ -101,6 +101,11 @@ async def main(database: AsyncDatabase, session: AsyncSession) -> None:
 
     @hooks.handler()
     async def atomic(run: TimerRun[Hook], session: AsyncSession) -> None: ...
+
+    @hooks.handler(atomic=False, per_key=2)
+    async def plain(run: TimerRun[Hook]) -> None: ...
+
+    hooks.handler()(plain)  # type: ignore[type-var]
 """
 
 

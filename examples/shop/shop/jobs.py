@@ -2,12 +2,12 @@
 
 from datetime import timedelta
 
-from uring.client.sync import Run
+from uring.client.sync import Run, TimerRun
 from uring.integrations.django import schedule, timers
 
 from .models import Letter, Order, Report
 
-reminders = timers("reminders")
+reminders = timers("reminders", data_type=int)
 
 
 @schedule(cron="0 3 * * *", missed="all", retries=3, atomic=True)
@@ -17,6 +17,6 @@ def report(run: Run) -> None:
 
 
 @reminders.handler(retries=3, atomic=True)
-def remind(run: Run) -> None:
+def remind(run: TimerRun[int]) -> None:
     for order in Order.objects.filter(pk=run.data, state=Order.State.OPEN):
         Letter.objects.create(order=order, subject="Reminder")

@@ -8,6 +8,7 @@ from django.views.decorators.http import require_GET, require_POST
 from uring.client.sync import LockTimeout
 from uring.errors import Unavailable
 from uring.integrations.celery import send_later
+from uring.integrations.django import health
 
 from .accounts import NoCredit, close_order, place_order
 from .models import Customer, Letter, Order
@@ -16,6 +17,12 @@ from .tasks import send_letter
 
 class OrderForm(forms.Form):
     cents = forms.IntegerField(min_value=1, max_value=1_000_000)
+
+
+@require_GET
+def ready(request: HttpRequest) -> JsonResponse:
+    found = health()
+    return JsonResponse({"problems": found.problems}, status=200 if found.ok else 503)
 
 
 @require_GET

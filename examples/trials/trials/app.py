@@ -16,7 +16,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 from uring.errors import Unavailable
 
 from .database import Session, client, database, engine
-from .jobs import invitations, reports, trials
+from .jobs import Invitation, invitations, reports, trials
 from .models import Message, Tenant
 
 TRIAL_SECONDS = 14 * 86400
@@ -57,7 +57,7 @@ async def unavailable(request: Request, error: Unavailable) -> JSONResponse:
 
 @app.get("/ready")
 async def ready() -> JSONResponse:
-    health = client.health()
+    health = await database.health()
     return JSONResponse({"problems": health.problems}, 200 if health.ok else 503)
 
 
@@ -93,7 +93,11 @@ async def invite_guests(name: str, form: Guests) -> None:
         await invitations.set_many(
             session,
             {
-                f"{name}/{address}": {"after": 0, "data": address, "concurrency_key": name}
+                f"{name}/{address}": {
+                    "after": 0,
+                    "data": Invitation(address),
+                    "concurrency_key": name,
+                }
                 for address in form.addresses
             },
         )

@@ -1,19 +1,27 @@
 """The jobs.  In ``trials`` and ``reports``, each tenant has a timer with its name."""
 
+from dataclasses import dataclass
+
 from sqlalchemy.ext.asyncio import AsyncSession
 
-from uring.client.asyncio import RateLimit, Run
+from uring.client.asyncio import RateLimit, TimerRun
 
 from .database import client, database
 from .models import Message, Tenant
 
+
+@dataclass
+class Invitation:
+    address: str
+
+
 trials = database.timers("trials")
 reports = database.timers("reports")
-invitations = database.timers("invitations")
+invitations = database.timers("invitations", data_type=Invitation)
 
 
 @trials.handler(retries=20, backoff=(1, 600))
-async def expire(run: Run, session: AsyncSession) -> None:
+async def expire(run: TimerRun, session: AsyncSession) -> None:
     # The tenant may subscribe while this job is running.
     tenant = await session.get_one(Tenant, run.timer, with_for_update=True)
     if tenant.state == "trial":
@@ -22,7 +30,7 @@ async def expire(run: Run, session: AsyncSession) -> None:
 
 
 @reports.handler(retries=10, backoff=(1, 600))
-async def report(run: Run, session: AsyncSession) -> None:
+async def report(run: TimerRun, session: AsyncSession) -> None:
     session.add(Message(tenant=run.timer, text=f"Your report for {run.due:%Y-%m-%d %H:%M}"))
 
 
@@ -32,5 +40,5 @@ def mail_quota(tenant: str) -> RateLimit:
 
 # Tenants take turns, so one that invites thousands of people delays nobody else.
 @invitations.handler(per_key=2, rate_limit=mail_quota, retries=10, backoff=(1, 600))
-async def invite(run: Run, session: AsyncSession) -> None:
-    session.add(Message(tenant=run.concurrency_key, text=f"You have invited {run.data}"))
+async def invite(run: TimerRun[Invitation], session: AsyncSession) -> None:
+    session.add(Message(tenant=run.concurrency_key, text=f"You have invited {run.data.address}"))

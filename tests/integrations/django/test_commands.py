@@ -6,8 +6,10 @@ from contextlib import closing
 from pathlib import Path
 from threading import Timer
 
+from contrib.cluster import free_ports
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
 from tests.selection import slow
+from tests.support.probes import probe
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.testbed.node import fresh_node
@@ -132,6 +134,20 @@ class WorkerTests(ProjectTestCase):
         with node.unreachable():
             wait_until(lambda: not healthy.exists())
         wait_until(healthy.exists)
+
+    def test_health_port_reports_readiness_and_liveness_separately(self):
+        node = self.enterContext(fresh_node())
+        [port] = free_ports(1)
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint}
+        self.manage("migrate", "--run-syncdb", jobs=HOOK)
+        self.start("uring_worker", f"--health-port={port}", jobs=HOOK)
+        wait_until(lambda: probe(port, "/readyz") == (200, []))
+        with closing(sqlite3.connect(Path(self.environment["DIRECTORY"], "default"))) as database:
+            database.execute("DROP TABLE uring_outbox")
+        status, problems = probe(port, "/readyz")
+        self.assertEqual(status, 503)
+        self.assertIn("uring_outbox", problems[-1])
+        self.assertEqual(probe(port, "/livez"), (200, []))
 
     def effects(self):
         with closing(sqlite3.connect(Path(self.environment["DIRECTORY"], "default"))) as database:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, overload
+from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, TypeAlias, overload
 
 from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
 from uring.client.sync.facade import Facade, JobResult
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from uring.client.partitions.partitions import Partitions as CorePartitions
     from uring.client.rate_limits.rate_limit import RateLimit as CoreRateLimit
     from uring.client.results import Item, Page, Reply, RingNode, Swap, TxnResult
-    from uring.client.sync.job_types import TimerJob
     from uring.client.values import Value
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
@@ -2233,3 +2232,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             on_stuck=on_stuck,
             balance=balance,
         )
+
+
+if TYPE_CHECKING:
+
+    class AnyTimerRun(TimerRun[Data], CoreTimerRun[Data]):  # type: ignore[misc, override]
+        """Lets a blocking job use the TimerRun of either this module or ``uring.client``."""
+
+    TimerJob: TypeAlias = Callable[[AnyTimerRun[Data]], JobResult]

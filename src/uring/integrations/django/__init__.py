@@ -12,6 +12,7 @@ Start with ``schedules.py``, which registers the jobs that ``manage.py uring_wor
 database logic is in ``uring.integrations.sql``, and ``backend.py`` adapts it to Django.
 """
 
+from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.live import live_settings
 from uring.integrations.django.locks import atomic_lock
@@ -24,6 +25,7 @@ __all__ = [
     "atomic_lock",
     "backlog",
     "client",
+    "health",
     "live_settings",
     "schedule",
     "start_relay",

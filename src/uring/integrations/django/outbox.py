@@ -54,7 +54,7 @@ def start_relay() -> None:
     The relay runs in the background until the client is closed.  ``manage.py uring_worker`` starts
     it automatically, so call this only in other long-running processes.
     """
-    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs)}
+    used = used_databases()
     for using in _databases():
         backend = DjangoBackend(using)
         backend.wait(Outbox(backend).start_relay(is_used=using in used))
@@ -151,6 +151,12 @@ def _read_access(alias: str) -> Access:
 def outbox_databases(using: str | None) -> list[str]:
     """Return the databases whose outbox can have changes of a set with this ``using``."""
     return [each for each in _databases() if using in (None, each)]
+
+
+def used_databases() -> list[str]:
+    """Return those databases with an outbox that the project is known to use for jobs."""
+    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs)}
+    return [each for each in _databases() if each in used]
 
 
 def _databases() -> list[str]:

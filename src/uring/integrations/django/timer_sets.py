@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, Unpack
 
 from attrs import frozen
@@ -14,12 +14,12 @@ from django.db import DEFAULT_DB_ALIAS
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.jobs.timers.records import Replace, TimerArguments
 from uring.client.values import Data
+from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.outbox import change_timers, outbox_databases
-from uring.integrations.django.pending_cancellations import skip_if_superseded
 from uring.integrations.django.registry import Caller, Job, jobs
 from uring.integrations.sql.job_options import (
     HandlerOptions,
@@ -27,12 +27,13 @@ from uring.integrations.sql.job_options import (
     check_limits,
     with_limit_caller,
 )
+from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_superseded
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 
 if TYPE_CHECKING:
     from uring.client.sync import PastRun, Run, Timer, Timers
     from uring.client.sync.facade import JobResult
-    from uring.client.sync.job_types import TimerJob
+    from uring.client.sync.generated import TimerJob
 
 F = TypeVar("F", bound="TimerJob[Any]")
 
@@ -198,6 +199,11 @@ def timers(
     return TimerSet(name, ttl, using, keep, data_type)
 
 
+@cache
+def _outbox_reader(using: str) -> OutboxReader:
+    return OutboxReader(DjangoBackend(using))
+
+
 @frozen(kw_only=True)
 class Handler(Job):
     timer_set: TimerSet
@@ -216,7 +222,8 @@ class Handler(Job):
         # An atomic job checks its own database in its transaction.
         own = self.using if self.atomic else None
         databases = [each for each in outbox_databases(self.timer_set.using) if each != own]
-        return None if skip_if_superseded(run, databases) else self.call(run)
+        readers = [_outbox_reader(using) for using in databases]
+        return None if skip_if_superseded(run, readers) else self.call(run)
 
     def start(self, call: Callable[[Run], JobResult], caller: Caller = call_and_clean_up) -> Timers:
         started = self.timer_set._timers

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import quote_from_bytes, unquote
 
 from uring.client.values import key_bytes
+from uring.integrations.sql.bounded_calls import BoundedCalls
 from uring.runtime.threaded import run
 
 if TYPE_CHECKING:
@@ -96,6 +97,9 @@ class Backend(ABC):
 
         Pass ``close=True`` after an error, or if the thread is about to exit.
         """
+
+    def bounded_calls(self) -> BoundedCalls:
+        return BoundedCalls(self.release_connection)
 
     def wait(self, result: Awaitable[T]) -> T:
         """Wait for ``result`` if it is awaitable, and otherwise return it unchanged."""

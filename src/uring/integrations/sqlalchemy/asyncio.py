@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 from sqlalchemy import MetaData
 from sqlalchemy.util import greenlet_spawn
@@ -14,12 +14,14 @@ from sqlalchemy.util import greenlet_spawn
 from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
+from uring.client.health import Health
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
 from uring.client.values import Data
+from uring.integrations.health_port import LOOPBACK
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
@@ -32,6 +34,8 @@ if TYPE_CHECKING:  # the import needs greenlet, which blocking programs may lack
     from sqlalchemy.ext.asyncio import AsyncSession
 
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
+PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
+PlainHandler = TypeVar("PlainHandler", bound=Callable[[TimerRun[Any]], Awaitable[object]])
 Handler = TypeVar("Handler", bound=Callable[[TimerRun[Any], Any], Awaitable[object]])
 
 
@@ -87,13 +91,34 @@ class AsyncDatabase:
         )
         return AsyncTimerSet(self._jobs, make)
 
+    @overload
     def schedule(
         self,
         cron: str | None = None,
         *,
         name: str | None = None,
+        atomic: Literal[True] = True,
         **options: Unpack[ScheduleOptions],
-    ) -> Callable[[F], F]:
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def schedule(
+        self,
+        cron: str | None = None,
+        *,
+        name: str | None = None,
+        atomic: Literal[False],
+        **options: Unpack[ScheduleOptions],
+    ) -> Callable[[PlainF], PlainF]: ...
+
+    def schedule(
+        self,
+        cron: str | None = None,
+        *,
+        name: str | None = None,
+        atomic: bool = True,
+        **options: Unpack[ScheduleOptions],
+    ) -> Callable[[Any], Any]:
         """Register the decorated ``function(run, session)`` as a scheduled job.
 
         The session is committed when the function returns, so the function must not commit it.  The
@@ -101,9 +126,11 @@ class AsyncDatabase:
 
         :param cron: A cron expression.  For a fixed interval, pass ``every`` instead.
         :param name: The name of the schedule.  Defaults to the function's dotted path.
+        :param atomic: If False, the function takes only ``run``, and no transaction is open while
+            it runs.  Use this for slow calls to other services.
         :param options: Any other options of :meth:`uring.client.Client.schedule`.
         """
-        return self._jobs.schedule(cron, name, options)
+        return self._jobs.schedule(cron, name, atomic, options)
 
     @asynccontextmanager
     async def lock(
@@ -143,12 +170,24 @@ class AsyncDatabase:
         """
         return await greenlet_spawn(self._core.outbox.backlog)
 
-    async def run(self) -> None:
+    async def health(self) -> Health:
+        """Check the client, the database and the age of the outbox, for a readiness probe.
+
+        Returns a :class:`~uring.client.Health`, whose problems include those of this process's jobs
+        and assignments.  A database that does not answer within three seconds counts as a problem.
+        """
+        return await greenlet_spawn(self._core.health)
+
+    async def run(self, *, health_port: int | None = None, health_host: str = LOOPBACK) -> None:
         """Run the registered jobs until SIGTERM or :meth:`stop`.
 
         The worker also sends any leftover timer changes from the outbox table to the cluster.
+
+        :param health_port: A port on which to answer ``GET /readyz`` with :meth:`health`.  There,
+            ``GET /livez`` fails only if the worker's event loop is blocked.
+        :param health_host: The address on which that port listens, such as "0.0.0.0".
         """
-        await greenlet_spawn(self._worker.run)
+        await greenlet_spawn(self._worker.run, health_host, health_port)
 
     def stop(self) -> None:
         """Stop this worker gracefully: running jobs can finish, but no new ones start."""
@@ -264,11 +303,26 @@ class AsyncTimerSet(Generic[Data]):
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return await self._make_timers().retry_failed(prefix)
 
-    def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[Handler], Handler]:
+    @overload
+    def handler(
+        self, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
+    ) -> Callable[[Handler], Handler]: ...
+
+    @overload
+    def handler(
+        self, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
+    ) -> Callable[[PlainHandler], PlainHandler]: ...
+
+    def handler(
+        self, *, atomic: bool = True, **options: Unpack[HandlerOptions]
+    ) -> Callable[[Any], Any]:
         """Register the decorated ``function(run, session)`` as the job for this set's timers.
 
         The session is committed when the function returns, so the function must not commit it.  The
         same transaction records the run, so each run's changes are committed only once.  Takes the
         same options as :meth:`uring.client.Timers.run`, such as ``retries``.
+
+        :param atomic: If False, the function takes only ``run``, and no transaction is open while
+            it runs.  Use this for slow calls to other services.
         """
-        return self._jobs.handler(self._make_timers, options)
+        return self._jobs.handler(self._make_timers, atomic, options)

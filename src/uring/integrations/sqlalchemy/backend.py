@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from sqlalchemy import CursorResult, text
 from sqlalchemy.exc import IntegrityError, InvalidRequestError
@@ -14,6 +15,7 @@ from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
+from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
 from uring.integrations.sqlalchemy.binds import bind_arguments, connection_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
 from uring.integrations.sqlalchemy.scopes import FlaskApplication
@@ -21,6 +23,8 @@ from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+
+T = TypeVar("T")
 
 
 class SessionConnection(Connection):
@@ -151,6 +155,21 @@ class SessionBackend(Backend):
     def finish_job(self, result: Any) -> Any:
         return result
 
+    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
+        """Return a version of ``function``, which uses sessions, that any thread can call."""
+        return function
+
+
+class _BoundedTasks(BoundedCalls):
+    """An async connection belongs to its event loop, so a task replaces the thread."""
+
+    def _wait_for(self, function: Callable[[], Any]) -> Any:
+        answer = asyncio.ensure_future(greenlet_spawn(function))
+        # Keep asyncio from logging the error of a call that nobody waits for any more.
+        answer.add_done_callback(lambda task: task.cancelled() or task.exception())
+        await_only(asyncio.wait([answer], timeout=WAIT_SECONDS))
+        return answer
+
 
 class AsyncSessionBackend(SessionBackend):
     """The backend for AsyncSession.
@@ -192,3 +211,10 @@ class AsyncSessionBackend(SessionBackend):
 
     def finish_job(self, result: Any) -> Any:
         return self.wait(result)
+
+    def bounded_calls(self) -> BoundedCalls:
+        return _BoundedTasks(self.release_connection)
+
+    def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
+        loop = asyncio.get_running_loop()
+        return lambda: asyncio.run_coroutine_threadsafe(greenlet_spawn(function), loop).result()

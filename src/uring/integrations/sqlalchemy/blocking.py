@@ -6,16 +6,18 @@ from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
 
 from sqlalchemy import MetaData
 from sqlalchemy.orm import Session
 
 from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
+from uring.client.health import Health
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.sync import Client, Lock, Run, Timers
 from uring.client.values import Data
+from uring.integrations.health_port import LOOPBACK
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
@@ -26,9 +28,11 @@ from uring.integrations.sqlalchemy.worker import Worker
 
 if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
-    from uring.client.sync.job_types import AnyTimerRun
+    from uring.client.sync.generated import AnyTimerRun
 
 F = TypeVar("F", bound="Callable[[Run, Any], JobResult]")
+PlainF = TypeVar("PlainF", bound="Callable[[Run], JobResult]")
+PlainHandler = TypeVar("PlainHandler", bound="Callable[[AnyTimerRun], JobResult]")
 Handler = TypeVar("Handler", bound="Callable[[AnyTimerRun, Any], JobResult]")
 
 
@@ -86,13 +90,34 @@ class Database:
         )
         return TimerSet(self._jobs, make)
 
+    @overload
     def schedule(
         self,
         cron: str | None = None,
         *,
         name: str | None = None,
+        atomic: Literal[True] = True,
         **options: Unpack[ScheduleOptions],
-    ) -> Callable[[F], F]:
+    ) -> Callable[[F], F]: ...
+
+    @overload
+    def schedule(
+        self,
+        cron: str | None = None,
+        *,
+        name: str | None = None,
+        atomic: Literal[False],
+        **options: Unpack[ScheduleOptions],
+    ) -> Callable[[PlainF], PlainF]: ...
+
+    def schedule(
+        self,
+        cron: str | None = None,
+        *,
+        name: str | None = None,
+        atomic: bool = True,
+        **options: Unpack[ScheduleOptions],
+    ) -> Callable[[Any], Any]:
         """Register the decorated ``function(run, session)`` as a scheduled job.
 
         The session is committed when the function returns, so the function must not commit it.  The
@@ -100,9 +125,11 @@ class Database:
 
         :param cron: A cron expression.  For a fixed interval, pass ``every`` instead.
         :param name: The name of the schedule.  Defaults to the function's dotted path.
+        :param atomic: If False, the function takes only ``run``, and no transaction is open while
+            it runs.  Use this for slow calls to other services.
         :param options: Any other options of :meth:`uring.client.sync.Client.schedule`.
         """
-        return self._jobs.schedule(cron, name, options)
+        return self._jobs.schedule(cron, name, atomic, options)
 
     def lock(
         self,
@@ -134,12 +161,24 @@ class Database:
         """
         return self._core.outbox.backlog()
 
-    def run(self) -> None:
+    def health(self) -> Health:
+        """Check the client, the database and the age of the outbox, for a readiness probe.
+
+        Returns a :class:`~uring.client.Health`, whose problems include those of this process's jobs
+        and assignments.  A database that does not answer within three seconds counts as a problem.
+        """
+        return self._core.health()
+
+    def run(self, *, health_port: int | None = None, health_host: str = LOOPBACK) -> None:
         """Run the registered jobs until SIGTERM or :meth:`stop`.
 
         The worker also sends any leftover timer changes from the outbox table to the cluster.
+
+        :param health_port: A port on which to answer ``GET /readyz`` with :meth:`health`.  There,
+            ``GET /livez`` fails only if the worker's event loop is blocked.
+        :param health_host: The address on which that port listens, such as "0.0.0.0".
         """
-        self._worker.run()
+        self._worker.run(health_host, health_port)
 
     def stop(self) -> None:
         """Stop this worker gracefully: running jobs can finish, but no new ones start."""
@@ -255,11 +294,26 @@ class TimerSet(Generic[Data]):
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
         return self._make_timers().retry_failed(prefix)
 
-    def handler(self, **options: Unpack[HandlerOptions]) -> Callable[[Handler], Handler]:
+    @overload
+    def handler(
+        self, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
+    ) -> Callable[[Handler], Handler]: ...
+
+    @overload
+    def handler(
+        self, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
+    ) -> Callable[[PlainHandler], PlainHandler]: ...
+
+    def handler(
+        self, *, atomic: bool = True, **options: Unpack[HandlerOptions]
+    ) -> Callable[[Any], Any]:
         """Register the decorated ``function(run, session)`` as the job for this set's timers.
 
         The session is committed when the function returns, so the function must not commit it.  The
         same transaction records the run, so each run's changes are committed only once.  Takes the
         same options as :meth:`uring.client.sync.Timers.run`, such as ``retries``.
+
+        :param atomic: If False, the function takes only ``run``, and no transaction is open while
+            it runs.  Use this for slow calls to other services.
         """
-        return self._jobs.handler(self._make_timers, options)
+        return self._jobs.handler(self._make_timers, atomic, options)

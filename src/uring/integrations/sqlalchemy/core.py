@@ -14,9 +14,11 @@ from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.pool import Pool
 
 from uring.client.argument_checks import check_number, check_text
+from uring.client.health import Health
 from uring.client.jobs.timers.records import Replace
 from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.backend import core_of
+from uring.integrations.sql.health import database_problems
 from uring.integrations.sql.outbox import Outbox, sets_by_digest
 from uring.integrations.sql.outbox_table import Row
 from uring.integrations.sql.table_access import Access, database_identity, table_access
@@ -53,6 +55,7 @@ class Core:
         self.backend = kind(context, sessions, metadata.schema, prefix, keep_days)
         self.outbox = Outbox(self.backend)
         self._checked_pools: WeakKeyDictionary[Pool, None] = WeakKeyDictionary()
+        self._health_calls = self.backend.bounded_calls()
         add_tables(metadata)
 
     def prefixed(self, name: str) -> str:
@@ -81,6 +84,10 @@ class Core:
     def cancel(self, timers: Any, session: Any, name: str) -> None:
         rows = rows_to_cancel(timers, name)
         self._change(timers.name, session, rows, partial(timers.cancel, name))
+
+    def health(self) -> Health:
+        problems = database_problems(self.backend, self._health_calls.call)
+        return Health([*self.client.health().problems, *problems])
 
     def check_tables(self) -> None:
         with self.backend.connect() as connection:

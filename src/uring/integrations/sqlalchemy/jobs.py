@@ -1,4 +1,4 @@
-"""Registers an application's SQLAlchemy jobs, and calls each job in its own transaction."""
+"""Registers an application's SQLAlchemy jobs, and calls each atomic job in a transaction."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from sqlalchemy import event
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session
 
+from uring.client.argument_checks import check_flag
 from uring.errors import NotFound
 from uring.integrations.sql.atomic_jobs import AtomicJob
 from uring.integrations.sql.backend import core_of
@@ -27,6 +28,7 @@ from uring.integrations.sql.job_options import (
     with_limit_caller,
 )
 from uring.integrations.sql.outbox_table import timer_digest
+from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_superseded
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
@@ -38,8 +40,9 @@ STORED: Any = object()
 
 @frozen
 class Job:
-    function: Callable[[Any, Any], Any]
+    function: Callable[..., Any]
     is_handler: bool
+    atomic: bool
     make_service: Callable[[], Any]
     start_options: HandlerOptions
 
@@ -49,20 +52,26 @@ class Jobs:
     core: Core
     declared: dict[str, Job] = field(factory=dict, init=False)
     """The registered jobs, keyed by the description used for them in messages."""
+    _outbox_reader: OutboxReader = field(init=False)
 
-    def handler(self, make_timers: Callable[[], Any], options: HandlerOptions) -> Callable[[F], F]:
+    def __attrs_post_init__(self) -> None:
+        self._outbox_reader = OutboxReader(self.core.backend)
+
+    def handler(
+        self, make_timers: Callable[[], Any], atomic: bool, options: HandlerOptions
+    ) -> Callable[[F], F]:
         check_handler_options(options)
         check_limits(self.core.backend.context.runtime, options)
 
         def register(function: F) -> F:
             title = f"the handler of the timers {make_timers().name!r}"
-            self._declare(title, Job(function, True, make_timers, options))
+            self._declare(title, Job(function, True, atomic, make_timers, options))
             return function
 
         return register
 
     def schedule(
-        self, cron: str | None, name: str | None, options: ScheduleOptions
+        self, cron: str | None, name: str | None, atomic: bool, options: ScheduleOptions
     ) -> Callable[[F], F]:
         if callable(cron):
             raise TypeError('@schedule needs arguments, as in @database.schedule(cron="0 3 * * *")')
@@ -71,17 +80,23 @@ class Jobs:
         def register(function: F) -> F:
             full_name = self.core.prefixed(dotted_path(function) if name is None else name)
             make = partial(self.core.client.schedule, full_name, cron, **options)
-            self._declare(f"the schedule {make().name!r}", Job(function, False, make, {}))
+            self._declare(f"the schedule {make().name!r}", Job(function, False, atomic, make, {}))
             return function
 
         return register
 
     def _declare(self, title: str, job: Job) -> None:
         self.core.backend.check_job(job.function)
+        if check_flag("atomic", job.atomic):
+            arguments = ["run", "session"]
+            expected = "two arguments: run and session; for a job without one, pass atomic=False"
+        else:
+            arguments = ["run"]
+            expected = "one argument, the run, because atomic=False gives it no session"
         try:
-            inspect.signature(job.function).bind("run", "session")
+            inspect.signature(job.function).bind(*arguments)
         except TypeError:
-            raise TypeError(f"{title} is called with two arguments: run and session") from None
+            raise TypeError(f"{title} is called with {expected}") from None
         if self.declared.setdefault(title, job) is not job:
             raise ValueError(f"{title} is declared twice")
 
@@ -89,14 +104,14 @@ class Jobs:
         """Start claiming runs of ``job`` in this process, and return its schedule or timer set."""
         service = job.make_service()
         as_job = self.core.backend.as_job
-        options = with_limit_caller(job.start_options, as_job(self._find_rate_limit))
+        options = with_limit_caller(job.start_options, as_job(self._call_without_session))
         service.start(as_job(partial(self._call, job)), **options)
         return service
 
-    def _find_rate_limit(self, function: Callable[[str | None], Any], key: str | None) -> Any:
+    def _call_without_session(self, function: Callable[[Any], Any], argument: Any) -> Any:
         backend = self.core.backend
         with backend.flask.context(), removing_scoped_session(backend.given_sessions, backend.wait):
-            return backend.finish_job(function(key))
+            return backend.finish_job(function(argument))
 
     def run_job(
         self,
@@ -133,6 +148,13 @@ class Jobs:
         return self._call(job, run, is_local=True)
 
     def _call(self, job: Job, run: Any, is_local: bool = False) -> Any:
+        if job.atomic:
+            return self._call_atomically(job, run, is_local)
+        if job.is_handler and not is_local and skip_if_superseded(run, [self._outbox_reader]):
+            return None
+        return self._call_without_session(job.function, run)
+
+    def _call_atomically(self, job: Job, run: Any, is_local: bool) -> Any:
         backend = self.core.backend
         begin_preparation(run)
         with backend.flask.context(), backend.unwrap(given := backend.new_session()) as session:

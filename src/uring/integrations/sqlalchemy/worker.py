@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from uring.client.jobs.lifecycle import Service, Waiter
+from uring.integrations.health_port import serving_probes
 from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.database_errors import is_outage
 from uring.integrations.sqlalchemy.jobs import Jobs
@@ -17,8 +18,12 @@ class Worker:
         self._changed = Condition(self._runtime)
         self._is_running = self._is_stopping = False
 
-    def run(self) -> None:
-        with self._runtime.stopped_by_sigterm(self._stop):
+    def run(self, health_host: str, health_port: int | None) -> None:
+        health = self._backend.for_threads(self._jobs.core.health)
+        with (
+            self._runtime.stopped_by_sigterm(self._stop),
+            serving_probes(health_host, health_port, health, self._runtime.threadsafe()),
+        ):
             self.start()
             self._backend.wait(self._until_stopped())
 

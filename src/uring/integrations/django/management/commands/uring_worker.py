@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from threading import Event, Thread
 from typing import Any
@@ -13,10 +13,12 @@ from django.db import OperationalError, connections
 
 from uring.client.sync import Schedule, Timers
 from uring.errors import UringError
+from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence
 from uring.integrations.django.outbox import start_relay
 from uring.integrations.django.registry import add_job_hooks, jobs
+from uring.integrations.health_port import LOOPBACK, serving_probes
 from uring.integrations.sql.database_errors import is_outage
 
 INTERRUPTED = 130
@@ -36,6 +38,14 @@ class Command(BaseCommand):
             type=Path,
             help="Touch this file every second while the worker is healthy; else delete it.",
         )
+        parser.add_argument(
+            "--health-port", type=int, help="Answer GET /readyz and GET /livez on this port."
+        )
+        parser.add_argument(
+            "--health-host",
+            default=LOOPBACK,
+            help=f"The address on which the health port listens (default: {LOOPBACK}).",
+        )
 
     def handle(self, *arguments: Any, **options: Any) -> None:
         if not jobs:
@@ -44,10 +54,11 @@ class Command(BaseCommand):
                 "jobs.py module of an app in INSTALLED_APPS"
             )
         try:
-            self._check_tables()
-            add_job_hooks()
-            with client, _health_file(options["health_file"]) as report_health:
-                self._run(options["verbosity"], report_health)
+            with _health_port(options["health_host"], options["health_port"]):
+                self._check_tables()
+                add_job_hooks()
+                with client, _health_file(options["health_file"]) as report_health:
+                    self._run(options["verbosity"], report_health)
         except UringError as error:
             raise CommandError(f"cannot use the cluster: {error}") from None
         except KeyboardInterrupt:
@@ -99,6 +110,16 @@ class Command(BaseCommand):
                 stop()
             Thread(target=monitor, daemon=True).start()
             client.run_schedules()
+
+
+@contextmanager
+def _health_port(host: str, port: int | None) -> Iterator[None]:
+    with ExitStack() as stack:
+        try:
+            stack.enter_context(serving_probes(host, port, health, context.runtime.threadsafe()))
+        except (OSError, ValueError) as error:
+            raise CommandError(f"cannot use --health-port: {error}") from None
+        yield
 
 
 @contextmanager

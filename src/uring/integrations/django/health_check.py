@@ -1,0 +1,31 @@
+"""The readiness check of a Django project's web processes and workers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from uring.client.health import Health
+from uring.integrations.django.backend import DjangoBackend
+from uring.integrations.django.lazy_client import client
+from uring.integrations.django.lent_connections import borrowed, call_in_thread
+from uring.integrations.django.outbox import used_databases
+from uring.integrations.sql.bounded_calls import WAIT_SECONDS
+from uring.integrations.sql.health import database_problems
+
+
+def health() -> Health:
+    """Check the client, the databases that jobs use, and the age of their outboxes.
+
+    Returns a :class:`~uring.client.Health`, whose problems include those of this process's jobs and
+    assignments.  A database that does not answer within three seconds counts as a problem.
+    """
+    problems = list(client.health().problems)
+    for alias in used_databases():
+        problems += database_problems(DjangoBackend(alias), partial(_call, alias))
+    return Health(problems)
+
+
+def _call(alias: str, check: Callable[[], list[str]]) -> list[str]:
+    with borrowed(alias):
+        return call_in_thread(alias, check, WAIT_SECONDS)

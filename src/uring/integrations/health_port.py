@@ -1,0 +1,103 @@
+"""Serves the readiness and liveness probes of a worker that has no web server of its own."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
+from threading import Event, Thread
+from typing import Any, TypeAlias
+
+from uring.client.argument_checks import check_number, check_text
+from uring.client.health import Health
+from uring.client.transport import json_text
+
+LOOPBACK = "127.0.0.1"
+LOOP_SECONDS = 5.0
+"""How long the client's event loop may be blocked before the worker no longer counts as alive."""
+POLL_SECONDS = 0.1
+CallInLoop: TypeAlias = Callable[[Callable[[], object]], None]
+
+
+@contextmanager
+def serving_probes(
+    host: str, port: int | None, health: Callable[[], Health], call_in_loop: CallInLoop
+) -> Iterator[None]:
+    """Answer ``/readyz`` with ``health()`` and ``/livez``, unless ``port`` is None.
+
+    The server has threads of its own, so that it can report an event loop that is blocked.
+    """
+    if port is None:
+        yield
+        return
+    address = check_text("health_host", host), check_number("health_port", port, 1, 65535)
+    liveness = partial(_liveness, call_in_loop)
+
+    def readiness() -> Health:
+        alive = liveness()
+        return health() if alive else alive
+
+    try:
+        server = _Server(address, {"/readyz": readiness, "/livez": liveness})
+    except OSError as error:
+        text = f"cannot listen on the health port {host}:{port}: {error.strerror}"
+        raise OSError(error.errno, text) from None
+    with server:
+        Thread(
+            target=server.serve_forever, args=[POLL_SECONDS], name="uring-health", daemon=True
+        ).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+def _liveness(call_in_loop: CallInLoop) -> Health:
+    """A restart does not end an outage of the cluster or the database, so neither is checked."""
+    has_run = Event()
+    call_in_loop(has_run.set)
+    is_alive = has_run.wait(LOOP_SECONDS)
+    return Health([] if is_alive else [f"the event loop has been blocked for {LOOP_SECONDS:g} s"])
+
+
+class _Server(ThreadingTCPServer):
+    allow_reuse_address = True
+    daemon_threads = True
+
+    def __init__(self, address: tuple[str, int], probes: dict[str, Callable[[], Health]]) -> None:
+        self.probes = probes
+        self.address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        super().__init__(address, _Handler)
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: _Server
+    timeout = 10
+
+    def handle(self) -> None:
+        with suppress(ConnectionError):  # a probe with a short timeout has given up
+            super().handle()
+
+    def do_GET(self) -> None:
+        probe = self.server.probes.get(self.path.partition("?")[0])
+        if probe is None:
+            self.send_error(HTTPStatus.NOT_FOUND, explain="Use /readyz or /livez")
+            return
+        health = probe()
+        body = json_text.encode({"ok": health.ok, "problems": health.problems})
+        self.send_response(HTTPStatus.OK if health else HTTPStatus.SERVICE_UNAVAILABLE)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        if self.command == "GET":
+            self.wfile.write(body)
+
+    def do_HEAD(self) -> None:
+        self.do_GET()
+
+    def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
+        """Probes arrive every few seconds, and would flood the log."""

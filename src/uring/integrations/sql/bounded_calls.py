@@ -1,0 +1,86 @@
+"""Asks a database on behalf of callers that must continue while it is down or hangs."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from functools import partial
+from queue import Empty, SimpleQueue
+from typing import Any, TypeAlias, TypeVar
+
+T = TypeVar("T")
+WAIT_SECONDS = 3.0
+"""How long a caller waits for the database before it continues without an answer."""
+IDLE_SECONDS = 10.0
+"""How long the thread and its connection are kept without a request."""
+_Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
+
+
+class BoundedCalls:
+    """Calls functions in one thread, so that callers share a connection and can stop waiting."""
+
+    def __init__(self, release_connection: Callable[..., None]) -> None:
+        self._release_connection = release_connection
+        self._requests: SimpleQueue[_Request] = SimpleQueue()
+        self._lock = threading.Lock()
+        self._has_thread = False
+        self._late: Any = None
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Return the result of ``function``, which only reads, or raise TimeoutError.
+
+        While an earlier call hangs, no new one is started, so that they cannot pile up.
+        """
+        if self._late is None or self._late.done():
+            answer = self._wait_for(partial(self._call_with_retry, function))
+            if answer.done():
+                result: T = answer.result()
+                return result
+            self._late = answer
+        raise TimeoutError(f"no answer within {WAIT_SECONDS:g} s")
+
+    def _wait_for(self, function: Callable[[], Any]) -> Any:
+        """Start ``function``, and return its future once it is done or the time is up."""
+        answer: Future[Any] = Future()
+        with self._lock:
+            self._requests.put((function, answer))
+            if not self._has_thread:
+                threading.Thread(target=self._serve, name="uring-outbox", daemon=True).start()
+                self._has_thread = True
+        wait([answer], WAIT_SECONDS)
+        return answer
+
+    def _serve(self) -> None:
+        while (request := self._next_request()) is not None:
+            function, answer = request
+            try:
+                answer.set_result(function())
+            except Exception as error:
+                answer.set_exception(error)
+        self._release_connection(close=True)
+
+    def _next_request(self) -> _Request | None:
+        while True:
+            try:
+                return self._requests.get(timeout=IDLE_SECONDS)
+            except Empty:
+                with self._lock:
+                    if self._requests.empty():
+                        self._has_thread = False
+                        return None
+
+    def _call_with_retry(self, function: Callable[[], T]) -> T:
+        try:
+            return self._call_once(function)
+        except Exception:  # the connection may be older than a restart of the database
+            return self._call_once(function)
+
+    def _call_once(self, function: Callable[[], T]) -> T:
+        has_failed = True
+        try:
+            result = function()
+            has_failed = False
+        finally:
+            self._release_connection(close=has_failed)
+        return result

@@ -1,0 +1,35 @@
+"""Checks whether a database can record runs and timer changes, and whether they are relayed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from uring.client.jobs.error_text import describe_error
+from uring.integrations.sql.backend import Backend
+from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox_problems import STUCK_SECONDS
+from uring.integrations.sql.table_access import Access, table_access
+
+
+def database_problems(
+    backend: Backend, call: Callable[[Callable[[], list[str]]], list[str]]
+) -> list[str]:
+    """``call`` runs the check, and raises an exception if the database takes too long."""
+    try:
+        return call(partial(_inspect, backend))
+    except Exception as error:
+        reason = str(describe_error(error)).partition("\n")[0]
+        return [f"{backend.title} cannot be reached: {reason}"]
+
+
+def _inspect(backend: Backend) -> list[str]:
+    with backend.connect() as connection:
+        for table in connection.fence_table, connection.outbox_table:
+            access = table_access(connection, table)
+            if access is not Access.WRITABLE:
+                return [f"{table} of {backend.title} cannot be used: {access.value}"]
+    size, age = Outbox(backend).backlog()
+    if age < STUCK_SECONDS:
+        return []
+    return [f"the outbox of {backend.title} is {age:.0f} s behind; waiting changes: {size}"]

@@ -1,0 +1,94 @@
+"""``health()`` and the health port."""
+
+import asyncio
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
+from contrib.cluster import free_ports
+from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
+from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.support.probes import probe
+from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.integrations import health_port
+from uring.integrations.sql import bounded_calls, health
+
+
+class BlockingTests(OutboxTestCase):
+    def test_old_change_in_the_outbox_is_a_problem_until_it_is_relayed(self):
+        self.leave_behind(self.timers.set, "a", after=60)
+        self.sql("UPDATE uring_outbox SET created = created - 60000")
+        [problem] = self.database.health().problems
+        self.assertRegex(problem, r"outbox of the database is \d+ s behind")
+        self.relay()
+        self.assertTrue(self.database.health())
+
+    def test_missing_table_is_a_problem(self):
+        self.sql("DROP TABLE uring_outbox")
+        [problem] = self.database.health().problems
+        self.assertIn("uring_outbox", problem)
+
+    def test_hanging_database_is_reported_and_asked_only_once(self):
+        calls = []
+        answered = Event()
+        self.addCleanup(answered.set)
+
+        def hang(backend):
+            calls.append(backend)
+            answered.wait(WAIT_SECONDS)
+            return []
+
+        self.patch(bounded_calls, "WAIT_SECONDS", 0.05)
+        self.patch(health, "_inspect", hang)
+        for _ in range(3):
+            self.assertIn("cannot be reached", self.database.health().problems[0])
+        wait_until(lambda: calls)
+        self.assertEqual(len(calls), 1)
+        answered.set()
+        wait_until(self.database.health)
+
+    def test_only_readiness_fails_in_an_outage_of_the_cluster(self):
+        [port] = free_ports(1)
+        self.timers.handler()(lambda run, session: None)
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        self.addCleanup(self.database.stop)
+        worker = pool.submit(self.database.run, health_port=port)
+        wait_until(lambda: probe(port, "/readyz") == (200, []))
+        self.assertEqual(probe(port, "/"), (404, []))
+        with self.node.unreachable():
+            wait_until(lambda: probe(port, "/readyz")[0] == 503)
+            self.assertEqual(probe(port, "/livez"), (200, []))
+        self.database.stop()
+        worker.result(WAIT_SECONDS)
+        self.assertIsNone(probe(port, "/livez"))
+
+    def test_port_in_use_is_named(self):
+        taken = self.enterContext(socket.create_server(("127.0.0.1", *free_ports(1))))
+        port = taken.getsockname()[1]
+        error = self.assertRaises(OSError, self.database.run, health_port=port)
+        self.assertIn(f"health port 127.0.0.1:{port}", str(error))
+
+
+class AsyncioTests(AsyncTestCase):
+    @in_loop
+    async def test_only_readiness_fails_without_the_database(self):
+        [port] = free_ports(1)
+        worker = asyncio.create_task(self.database.run(health_port=port))
+        await self.until(lambda: asyncio.to_thread(probe, port, "/readyz"), (200, []))
+        async with self.engine.begin() as connection:
+            await connection.exec_driver_sql("DROP TABLE uring_fence")
+        self.assertEqual((await asyncio.to_thread(probe, port, "/readyz"))[0], 503)
+        self.assertEqual(await asyncio.to_thread(probe, port, "/livez"), (200, []))
+        self.assertFalse(await self.database.health())
+        self.database.stop()
+        await worker
+
+    @in_loop
+    async def test_blocked_event_loop_is_not_alive(self):
+        [port] = free_ports(1)
+        worker = asyncio.create_task(self.database.run(health_port=port))
+        await self.until(lambda: asyncio.to_thread(probe, port, "/readyz"), (200, []))
+        self.patch(health_port, "LOOP_SECONDS", 0.05)
+        self.assertEqual(probe(port, "/livez")[0], 503)  # this call blocks the loop
+        self.database.stop()
+        await worker
