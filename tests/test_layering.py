@@ -71,6 +71,8 @@ The small wheel does not have these packages.
 FRAMEWORKS = {
     "celery": ("celery", "kombu", "uring.integrations.celery"),
     "django": ("asgiref", "django", "uring.integrations.django"),
+    "opentelemetry": ("opentelemetry", "uring.integrations.opentelemetry"),
+    "sentry": ("sentry_sdk", "uring.integrations.sentry"),
     "sqlalchemy": ("sqlalchemy", "uring.integrations.sqlalchemy"),
 }
 """The parts of ``uring.integrations``, each with the packages that only it may import."""

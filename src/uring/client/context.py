@@ -76,6 +76,8 @@ class Context:
         self.timeout = configuration.timeout
         self.uses_witness = True
         self.job_hooks: list[Callable[[Any], Any]] = []
+        self.tracers: dict[str, Any] = {}
+        """The SDKs that ``instrument`` has installed; see ``jobs/tracing.py``."""
         self._configure(configuration)
 
     def _configure(self, own: Configuration) -> None:

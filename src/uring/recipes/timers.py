@@ -111,6 +111,8 @@ class Record(Stored, frozen=True):
     snoozes: int = 0
     """How often the job has snoozed its run for ``due``."""
     concurrency_key: str | None = None
+    trace: Any = None
+    """The trace context of the call that has set the timer.  No value makes the timer unusable."""
 
     @property
     def is_recurring(self) -> bool:
@@ -154,6 +156,7 @@ class Record(Stored, frozen=True):
             missed=other.missed,
             data=other.data,
             concurrency_key=other.concurrency_key,
+            trace=other.trace,
         )
 
     def begin(self, now: int) -> Self:

@@ -6,6 +6,7 @@ import math
 import os
 import signal
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -18,9 +19,11 @@ from uring.client.jobs.results import Result, RolledBack, gives_up, is_postponem
 from uring.client.jobs.retry_options import Snooze
 from uring.client.jobs.run import RUN, Phase, Run
 from uring.client.jobs.stalls import FIRST_PAUSE_SECONDS
+from uring.client.jobs.tracing import Attempt, Spans
 from uring.client.lease_renewal import HeldLease
 from uring.client.rate_limits.rate_limit import RateLimited, granted_limits, join_queue
 from uring.client.witness.program import MARGIN
+from uring.recipes.due_times import Timetable
 from uring.recipes.retry_and_crash_rules import (
     INTERRUPTED,
     INTERRUPTION,
@@ -70,6 +73,8 @@ class Execution:
         """Whether an integration has found that the run is a duplicate, or was cancelled."""
         self.in_thread: InThread | None = None
         """Starts the thread of a blocking job; None for a new thread."""
+        self.spans: Spans | None = None
+        """None unless the client is instrumented."""
         self._job = job
         self._lease = lease
         self._runtime = run._runtime
@@ -90,6 +95,16 @@ class Execution:
         run.is_last_attempt = not rules.allows_retry(progress.failures + 1, progress.attempts)
 
     # -- 1. starting the job ---------------------------------------------------------------------
+
+    def trace(self, timetable: Timetable, stored: Any = None) -> None:
+        """Give the attempt spans if the client is instrumented.  ``stored`` is a timer's trace."""
+        run = self.run
+        if tracers := run._context.tracers:
+            failures = self._progress.failures
+            attempt = Attempt(
+                run.name, run.timer, run.id, run.attempt, failures, run.concurrency_key, timetable
+            )
+            self.spans = Spans(tracers, attempt, stored)
 
     def start(self, mark: Mark) -> None:
         """``mark`` stores whether the job runs alone, which matters in its last attempt."""
@@ -141,7 +156,15 @@ class Execution:
         is_failure = not (isinstance(error, self._runtime.Cancelled) or is_postponement(error))
         if is_failure and self.run.is_held and self.phase != "preparing" and describe_error(error):
             self._is_failure_logged = True
-            self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
+            with self._reporting(error):
+                self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
+
+    def _reporting(self, error: BaseException) -> AbstractContextManager[object]:
+        """Report a failure to the SDKs, and keep the block's log message from doing that again."""
+        if self.spans is None:
+            return nullcontext()
+        self.spans.report(error)
+        return self.spans.quiet()
 
     # -- 2. while it runs: its time limit, and the loss of its run -------------------------------
 
@@ -224,7 +247,9 @@ class Execution:
         self._end()
         if job.options.kills:
             text = f"{RUN} is stuck, so this process is killed"
-            self._runtime.log.error(text, **self.run._log_fields)
+            # An overdue attempt is reported with its result.
+            with self.spans.quiet() if self.spans and self._is_overdue else nullcontext():
+                self._runtime.log.error(text, **self.run._log_fields)
             if not self._is_overdue:
                 kill_process()
                 return
@@ -247,7 +272,12 @@ class Execution:
         except Exception as problem:  # such as a subclass of Snooze that lacks its delay
             result = self._failure(problem, exits, seconds)
         if result is not None:
-            self._on_result(result)
+            self._deliver(result)
+
+    def _deliver(self, result: Result) -> None:
+        if self.spans is not None:
+            self.spans.end("snoozed" if result.is_snoozed else result.outcome)
+        self._on_result(result)
 
     def _result(self, error: BaseException | None, exits: bool, seconds: float) -> Result | None:
         """Return None if the result follows once a rate limit has named a time."""
@@ -265,8 +295,11 @@ class Execution:
             cause = TimeoutError("the commit has exceeded the time limit")
             return self._rolled_back(cause, FIRST_PAUSE_SECONDS, seconds)
         if self._is_overdue:
-            log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
             text = f"{TIMED_OUT} of {self._job.options.time_limit:g} s"
+            timeout = TimeoutError(f"{run.name}: {text}")
+            timeout.__cause__ = error  # its traceback shows where the job was waiting
+            with self._reporting(timeout):
+                log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
             return self._with_retry(Result(seconds, text, exits), error)
         if error is None or describe_error(error) is None:
             return Result(seconds, None, is_skipped=self.is_skipped)
@@ -277,7 +310,8 @@ class Execution:
     def _failure(self, error: BaseException, exits: bool, seconds: float) -> Result:
         failure = Result(seconds, describe_error(error), exits, traceback=describe_traceback(error))
         if not self._is_failure_logged:
-            self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
+            with self._reporting(error):
+                self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
         return self._with_retry(failure, error)
 
     def _with_retry(self, failure: Result, error: BaseException | None) -> Result:
@@ -321,7 +355,7 @@ class Execution:
                 "the top when one is refused; acquire them together with cost=, or wait for them"
             )
             self._job.stalls.note_restart(self.run, self._progress.snoozes + 1, delay, reason)
-        self._on_result(Result(seconds, None, retry_in=_ms(delay)))
+        self._deliver(Result(seconds, None, retry_in=_ms(delay)))
 
     # -- 5. after the owner has recorded the result, or has given up on that ---------------------
 
@@ -333,6 +367,8 @@ class Execution:
         self._lease.remove_user()
         if self._is_stuck and job.options.kills:
             self._cancel_timer()
+            if self.spans is not None:
+                self.spans.flush()
             kill_process()
         elif self._exit is not None:
             job.on_exit(self._exit)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.client.rate_limits.rate_limit import RateLimited
-from uring.recipes.retry_and_crash_rules import outcome_of
+from uring.recipes.retry_and_crash_rules import Outcome, outcome_of
 
 
 class Result(NamedTuple):
@@ -29,6 +29,10 @@ class Result(NamedTuple):
     def is_snoozed(self) -> bool:
         """Whether the same attempt starts again later.  That includes a blocked one."""
         return self.error is None and self.retry_in is not None
+
+    @property
+    def outcome(self) -> Outcome:
+        return outcome_of(self.error, self.is_skipped)
 
     @property
     def is_interrupted(self) -> bool:

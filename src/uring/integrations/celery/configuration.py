@@ -12,6 +12,7 @@ from celery.exceptions import ImproperlyConfigured
 from uring.client.argument_checks import TTL_SECONDS, check_text, check_ttl
 from uring.client.sync import Client
 from uring.integrations.celery.django_project import django_settings
+from uring.integrations.instrumentation import follow_instrumented_clients
 
 _CLIENT_SETTINGS = ("endpoints", "token", "ca", "cert", "key")
 
@@ -32,7 +33,10 @@ def configure(app: Celery[Any]) -> Configuration:
 
         prefix, shared = prefixed(prefix), None if given else client
     with _checked():
-        return Configuration(prefix, ttl, shared or _client(**given), shared is not None)
+        own = shared or _client(**given)
+    if shared is None:
+        follow_instrumented_clients(own._core._context)
+    return Configuration(prefix, ttl, own, shared is not None)
 
 
 def read_prefix(app: Celery[Any]) -> str:

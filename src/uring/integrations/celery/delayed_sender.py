@@ -24,6 +24,7 @@ from uring.integrations.celery.entry_problems import subject
 from uring.integrations.celery.producers import ReentrantProducers
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.integrations.celery.signatures import check_arguments, decode
+from uring.integrations.instrumentation import quietly
 from uring.recipes.celery_names import delayed_tasks
 
 CONCURRENCY = 4
@@ -107,7 +108,8 @@ class DelayedSender:
             raise
         except Exception as error:
             self._failed_at = time.monotonic()
-            self._outage.report(f"cannot send delayed tasks: {describe_error(error)}")
+            with quietly(run):
+                self._outage.report(f"cannot send delayed tasks: {describe_error(error)}")
             raise
         self._outage.resolve()
 

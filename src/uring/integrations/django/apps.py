@@ -10,6 +10,7 @@ from uring.client.jobs.time_travel import inline_workers
 from uring.integrations.django.checks import check_jobs, check_settings
 from uring.integrations.django.inline_worker import inline_worker
 from uring.integrations.django.lazy_client import prepare_client
+from uring.integrations.django.tracing import instrument_client
 
 
 class UringConfig(AppConfig):
@@ -19,6 +20,7 @@ class UringConfig(AppConfig):
 
     def ready(self) -> None:
         prepare_client()
+        instrument_client()
         checks.register(check_settings, "uring")
         checks.register(check_jobs, "uring")
         autodiscover_modules("jobs")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 from attrs import frozen
@@ -13,6 +13,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db import IntegrityError, connections, reset_queries, transaction
 from django.db.transaction import TransactionManagementError
 
+from uring.client.jobs.tracing import without_root_spans
 from uring.integrations.django.configuration import keep_days, name_prefix
 from uring.integrations.django.lazy_client import context
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
@@ -100,8 +101,10 @@ class DjangoBackend(Backend):
     def keep_days(self) -> int:
         return keep_days()
 
-    def connect(self) -> AbstractContextManager[Connection]:
-        return nullcontext(DjangoConnection(self.using))
+    @contextmanager
+    def connect(self) -> Iterator[Connection]:
+        with without_root_spans(context.tracers):
+            yield DjangoConnection(self.using)
 
     def release_connection(self, *, close: bool) -> None:
         reset_queries()

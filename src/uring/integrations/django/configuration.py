@@ -13,6 +13,7 @@ from uring.client.argument_checks import check_number
 from uring.client.configuration import Configuration, configure
 from uring.integrations.sql.fence_table import KEEP_DAYS
 
+_SDKS = ("sentry", "opentelemetry")
 _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "ENDPOINTS": ((str, list, tuple), 'a list such as ["10.0.0.1:8080"]'),
     "TOKEN": ((str,), "a string"),
@@ -20,6 +21,7 @@ _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "TIMEOUT": ((int, float), "a number of seconds"),
     "KEEP_DAYS": ((int,), "a whole number"),
     "AROUND_JOBS": ((list, tuple), 'a list of dotted paths such as ["shop.tracing.traced"]'),
+    "INSTRUMENT": ((list, tuple), 'a list such as ["sentry"]'),
     "PREFIX": ((str,), 'a string such as "staging."'),
 }
 
@@ -42,6 +44,11 @@ def read_setting() -> dict[str, Any]:
         raise ImproperlyConfigured(
             f"URING['PREFIX'] must be printable and have no slash, as in 'staging.', not {prefix!r}"
         )
+    for sdk in given.get("INSTRUMENT") or ():
+        if sdk not in _SDKS:
+            raise ImproperlyConfigured(
+                f"URING['INSTRUMENT'] has {sdk!r}; use {' or '.join(map(repr, _SDKS))}"
+            )
     return {name: value for name, value in given.items() if value is not None}
 
 

@@ -14,6 +14,7 @@ from attrs import frozen
 from uring.batching import batched
 from uring.client import endpoint_override
 from uring.client.jobs.time_arguments import now_ms
+from uring.client.jobs.tracing import without_root_spans
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
@@ -68,7 +69,8 @@ class Outbox:
         """Write ``rows`` in the current transaction, or return False if the table is missing."""
         if (running := running_timer.get()) is not None:
             running.before_own_changes(rows)
-        return write_rows(self.backend, connection, rows)
+        with without_root_spans(self.backend.context.tracers):
+            return write_rows(self.backend, connection, rows)
 
     def after_commit(self, sets: Mapping[str, str]) -> None:
         """Relay a committed transaction's rows.  This waits only briefly, and never raises.

@@ -14,6 +14,7 @@ from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import TimerChange
 from uring.client.jobs.timers.records import Replace
 from uring.client.jobs.timers.timers import prepare_change, prepare_changes
+from uring.client.jobs.tracing import current_trace
 from uring.integrations.sql.backend import core_of, quoted
 from uring.integrations.sql.change_series import Series, Step
 from uring.integrations.sql.outbox_table import Row, timer_digest
@@ -22,13 +23,15 @@ from uring.integrations.sql.outbox_table import Row, timer_digest
 def rows_to_set(timers: Any, name: str, given: Mapping[str, Any]) -> list[Row]:
     now = job_time(core_of(timers)._context)
     change = prepare_change(now, name, given, core_of(timers)._data_type)
-    return [_row(timers, change, now, given)]
+    trace = current_trace(core_of(timers)._context.tracers)
+    return [_row(timers, change.with_trace(trace), now, given)]
 
 
 def rows_to_set_many(timers: Any, given: Mapping[str, Any], replace: Replace) -> list[Row]:
     now = job_time(core_of(timers)._context)
     changes = prepare_changes(now, given, replace, core_of(timers)._data_type)
-    return [_row(timers, change, now, given[change.name]) for change in changes]
+    trace = current_trace(core_of(timers)._context.tracers)
+    return [_row(timers, each.with_trace(trace), now, given[each.name]) for each in changes]
 
 
 def rows_to_cancel(timers: Any, name: str) -> list[Row]:

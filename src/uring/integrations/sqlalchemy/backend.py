@@ -14,6 +14,7 @@ from sqlalchemy.exc import IntegrityError, InvalidRequestError
 from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
 
+from uring.client.jobs.tracing import without_root_spans
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
 from uring.integrations.sqlalchemy.binds import bind_arguments, connection_of
@@ -127,7 +128,11 @@ class SessionBackend(Backend):
 
     @contextmanager
     def connect(self) -> Iterator[Connection]:
-        with self.flask.context(), self.unwrap(self.new_session()) as session:
+        with (
+            without_root_spans(self.context.tracers),
+            self.flask.context(),
+            self.unwrap(self.new_session()) as session,
+        ):
             yield SessionConnection(session, self.schema)
             session.commit()
 

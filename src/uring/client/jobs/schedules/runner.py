@@ -225,6 +225,7 @@ class Runner:
         )
         progress = Progress(state.counted_attempts, state.failures, crashes.crashes, state.snoozes)
         execution = Execution(self._job, run, lease, progress, self._on_result)
+        execution.trace(state.timetable)
         try:
             if state.is_early and not await self._until_due(execution, attempt.due):
                 # If this is lost, the next process takes the claim back.

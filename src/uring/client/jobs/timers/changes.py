@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
 from uring.batching import batched
@@ -15,6 +15,7 @@ from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
+from uring.client.jobs.tracing import Trace
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
@@ -60,6 +61,11 @@ class TimerChange:
     def is_cancellation(self) -> bool:
         return self.record is None
 
+    def with_trace(self, trace: Trace | None) -> TimerChange:
+        if trace is None or self.record is None:
+            return self
+        return evolve(self, record=replace(self.record, trace=trace))
+
     def overwrites(self, old: Record | None) -> bool:
         """Return whether this change replaces the timer ``old``, whatever state its run is in."""
         new = self.record
@@ -85,7 +91,9 @@ class TimerChange:
         if not new.continues(old):
             return new
         kept = old.with_options_of(new)
-        if kept == old or claim is None or claim.merges or not is_running:
+        if replace(kept, trace=old.trace) == old:  # a new trace alone is not worth a write
+            return old
+        if claim is None or claim.merges or not is_running:
             return kept
         # A worker of 0.4 would overwrite the change, so replace the timer from its next due time.
         with suppress(InvalidValue):

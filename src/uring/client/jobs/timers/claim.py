@@ -129,6 +129,7 @@ class Claim(Step):
         run.concurrency_key = info.concurrency_key
         progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
         execution = Execution(state.job, run, lease, progress, partial(release.queue_result, begun))
+        execution.trace(begun.timetable, begun.trace)
         execution.in_thread = state.threads.run
         release.execution = execution
         self._execution = execution

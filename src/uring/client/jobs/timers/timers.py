@@ -45,6 +45,7 @@ from uring.client.jobs.timers.records import (
 )
 from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.worker import TimerWorker
+from uring.client.jobs.tracing import current_trace
 from uring.client.key_calls import KeyCalls
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.values import Data
@@ -124,6 +125,7 @@ class Timers(Service, Generic[Data]):
         plain = self._data_type.to_json(data)
         record = make_record(now, after, at, cron, every, zone, missed, plain, concurrency_key)
         change = TimerChange(_check_name(name), record, check_replace(replace))
+        change = change.with_trace(current_trace(self._context.tracers))
         return as_timer(name, (await self._change(change)).stored or record, self._data_type)
 
     async def set_many(
@@ -138,9 +140,10 @@ class Timers(Service, Generic[Data]):
         so some may already be set if UringError is raised.  Retry only the names in the error's
         ``unconfirmed`` attribute, because the other timers may have run already.
         """
+        trace = current_trace(self._context.tracers)
         changes = []
         for change in prepare_changes(job_time(self._context), timers, replace, self._data_type):
-            changes.append(change)
+            changes.append(change.with_trace(trace))
             if len(changes) % CHECKS_PER_TURN == 0:
                 await self._runtime.sleep(0)  # leases must be renewed meanwhile
         try:

@@ -1,0 +1,55 @@
+"""Adds the adapter of a tracing SDK to a client."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager, nullcontext
+from typing import Any
+
+from uring.client.context import Context
+from uring.client.errors import InvalidType
+from uring.client.jobs.tracing import Spans, Tracer, Tracers
+
+_process_tracers: Tracers = {}
+"""The tracers of all instrumented clients."""
+
+
+def context_of(client: Any) -> Context:
+    core = getattr(client, "_core", client)
+    if not hasattr(core, "around_jobs") or isinstance(core, type):
+        raise InvalidType(f"instrument needs a uring Client, not {client!r:.100}")
+    context: Context = core._context
+    return context
+
+
+def add_tracer(context: Context, name: str, tracer: Tracer) -> None:
+    context.tracers[name] = tracer
+    _process_tracers[name] = tracer
+    _add_hook(context)
+
+
+def follow_instrumented_clients(context: Context) -> None:
+    """Let a client that the program cannot reach, such as Celery's, use the other clients' SDKs."""
+    context.tracers = _process_tracers
+    _add_hook(context)
+
+
+def quietly(run: Any) -> AbstractContextManager[object]:
+    """Enclose a log message about an error that the job of ``run`` is about to raise."""
+    spans = _spans_of(run)
+    return nullcontext() if spans is None else spans.quiet()
+
+
+def _add_hook(context: Context) -> None:
+    if _in_spans not in context.job_hooks:
+        # As the outermost hook, it also covers the program's own hooks.
+        context.job_hooks = [_in_spans, *context.job_hooks]
+
+
+def _in_spans(run: Any) -> AbstractContextManager[object]:
+    spans = _spans_of(run)
+    return nullcontext() if spans is None else spans.activated()
+
+
+def _spans_of(run: Any) -> Spans | None:
+    execution = getattr(run, "_core", run)._execution
+    return None if execution is None else execution.spans

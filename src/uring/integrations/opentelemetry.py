@@ -1,0 +1,108 @@
+"""Traces jobs with OpenTelemetry."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from typing import TYPE_CHECKING
+
+try:
+    from opentelemetry import propagate, trace
+    from opentelemetry.context import Context, attach, detach
+except ImportError as error:
+    raise ImportError(
+        "uring's OpenTelemetry integration needs opentelemetry-api; install the extra "
+        "'opentelemetry'"
+    ) from error
+
+import uring
+from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.tracing import Attempt, Headers, SpanOutcome
+from uring.integrations.instrumentation import add_tracer, context_of
+
+if TYPE_CHECKING:
+    from uring.client.base import BaseClient
+    from uring.client.sync import Client
+
+__all__ = ["instrument"]
+
+FLUSH_MS = 500
+_UNSAMPLED = trace.NonRecordingSpan(trace.SpanContext(1, 1, is_remote=False))
+"""The default sampler discards the children of this span."""
+
+
+def instrument(
+    client: BaseClient | Client, *, tracer_provider: trace.TracerProvider | None = None
+) -> None:
+    """Trace the jobs of ``client`` with OpenTelemetry, with one span for each attempt.
+
+    Call this at startup, in each process that sets timers or runs jobs.  Calling it again is
+    harmless.
+
+    :param tracer_provider: The provider of the spans.  Defaults to the global one.
+    """
+    context = context_of(client)
+    if tracer_provider is not None or "opentelemetry" not in context.tracers:
+        add_tracer(context, "opentelemetry", _Tracer(tracer_provider))
+
+
+class _Tracer:
+    def __init__(self, provider: trace.TracerProvider | None) -> None:
+        self._provider = provider
+        self._tracer = trace.get_tracer("uring", uring.__version__, provider)
+
+    def current_headers(self) -> Headers:
+        headers: Headers = {}
+        propagate.inject(headers)
+        return dict(sorted(headers.items(), key=lambda header: header[0] == "baggage"))
+
+    def start_span(self, attempt: Attempt, headers: Headers) -> _Span:
+        # The current context can belong to any request that has used the client.
+        context = propagate.extract(headers, Context())
+        links = []
+        # Continuing the trace of a recurring timer would make that trace endless.
+        if attempt.is_recurring:
+            origin = trace.get_current_span(context).get_span_context()
+            links = [trace.Link(origin)] if origin.is_valid else []
+            context = trace.set_span_in_context(trace.INVALID_SPAN, context)
+        span = self._tracer.start_span(
+            attempt.name, context, trace.SpanKind.CONSUMER, attempt.attributes, links
+        )
+        return _Span(span, context, self._provider)
+
+    def without_root_spans(self) -> AbstractContextManager[object]:
+        if trace.get_current_span().is_recording():
+            return nullcontext()
+        return trace.use_span(_UNSAMPLED)
+
+
+class _Span:
+    def __init__(
+        self, span: trace.Span, parent: Context, provider: trace.TracerProvider | None
+    ) -> None:
+        self._span = span
+        self._context = trace.set_span_in_context(span, parent)
+        self._provider = provider
+
+    @contextmanager
+    def activated(self) -> Iterator[None]:
+        token = attach(self._context)
+        try:
+            yield
+        finally:
+            detach(token)
+
+    quiet = activated
+
+    def report(self, error: BaseException) -> None:
+        self._span.set_status(trace.StatusCode.ERROR, describe_error(error))
+        self._span.record_exception(error)
+
+    def end(self, outcome: SpanOutcome) -> None:
+        self._span.set_attribute("uring.outcome", outcome)
+        self._span.end()
+
+    def flush(self) -> None:
+        provider = self._provider or trace.get_tracer_provider()
+        if hasattr(provider, "force_flush"):  # only the SDK's provider has it
+            provider.force_flush(FLUSH_MS)

@@ -1,0 +1,188 @@
+"""Sends the traces, failures and check-ins of jobs to Sentry."""
+
+from __future__ import annotations
+
+import re
+import time
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+try:
+    import sentry_sdk
+    from sentry_sdk.crons import capture_checkin
+    from sentry_sdk.scope import Scope, use_isolation_scope, use_scope
+    from sentry_sdk.traces import NoOpSpan, continue_trace
+    from sentry_sdk.utils import event_from_exception
+except ImportError as error:
+    raise ImportError(
+        "uring's Sentry integration needs sentry-sdk 3.1 or later; install the extra 'sentry'"
+    ) from error
+
+from uring.client.argument_checks import check_flag
+from uring.client.jobs.tracing import Attempt, Headers, SpanOutcome
+from uring.integrations.instrumentation import add_tracer, context_of
+
+if TYPE_CHECKING:
+    from sentry_sdk._types import MonitorConfig, SpanLink
+    from sentry_sdk.types import Event, Hint
+
+    from uring.client.base import BaseClient
+    from uring.client.sync import Client
+    from uring.recipes.due_times import Timetable
+
+__all__ = ["instrument"]
+
+FLUSH_SECONDS = 0.5
+SLUG_LENGTH = 50
+_TRACE_HEADER = re.compile(r"([0-9a-f]{32})-([0-9a-f]{16})")
+_CHECK_IN_STATUSES = {"succeeded": "ok", "skipped": "ok", "failed": "error"}
+
+
+def instrument(client: BaseClient | Client, monitors: bool = False) -> None:
+    """Trace the jobs of ``client`` with Sentry, and report each failed attempt as one event.
+
+    Call this at startup, in each process that sets timers or runs jobs.  Calling it again is
+    harmless.
+
+    :param monitors: If True, each schedule also checks in to the cron monitor of the same name.
+    """
+    context = context_of(client)
+    monitors = check_flag("monitors", monitors)
+    installed = context.tracers.get("sentry")
+    tracer = installed if isinstance(installed, _Tracer) else _Tracer()
+    tracer.has_monitors |= monitors
+    add_tracer(context, "sentry", tracer)
+
+
+class _Tracer:
+    def __init__(self) -> None:
+        self.has_monitors = False
+        # A job's thread can inherit the scopes of any request that has used the client.
+        self._isolation_scope = sentry_sdk.get_isolation_scope()
+        self._current_scope = sentry_sdk.get_current_scope()
+
+    def current_headers(self) -> Headers:
+        if not sentry_sdk.is_initialized():
+            return {}
+        headers = {
+            "sentry-trace": sentry_sdk.get_traceparent(),
+            "baggage": sentry_sdk.get_baggage(),
+        }
+        return {name: value for name, value in headers.items() if value}
+
+    def start_span(self, attempt: Attempt, headers: Headers) -> _Span:
+        span = _Span(self._isolation_scope.fork(), self._current_scope.fork(), attempt, headers)
+        if self.has_monitors and attempt.timer is None:
+            span.check_in()
+        return span
+
+    @contextmanager
+    def without_root_spans(self) -> Iterator[None]:
+        parent = sentry_sdk.get_current_span()
+        if parent is not None and parent.sampled and parent.end_timestamp is None:
+            yield
+            return
+        with sentry_sdk.new_scope() as scope, NoOpSpan(scope=scope):
+            yield
+
+
+class _Span:
+    def __init__(
+        self, isolation: Scope, current: Scope, attempt: Attempt, headers: Headers
+    ) -> None:
+        self._isolation = isolation
+        self._current = current
+        self._attempt = attempt
+        self._monitor: _Monitor | None = None
+        isolation.clear_breadcrumbs()
+        isolation.set_tags(attempt.attributes)
+        isolation.span = None
+        current.span = None
+        links: list[SpanLink] = []
+        # Continuing the trace of a recurring timer would make that trace endless.
+        if attempt.is_recurring and (found := _TRACE_HEADER.match(headers.get("sentry-trace", ""))):
+            links.append({"trace_id": found[1], "span_id": found[2]})
+            isolation.set_tag("uring.set_in_trace", found[1])
+        attributes = {
+            "sentry.op": "queue.process",
+            "sentry.origin": "auto.queue.uring",
+            "sentry.segment.name.source": "task",
+            "messaging.destination.name": attempt.name,
+            **attempt.attributes,
+        }
+        with self.activated():
+            continue_trace({} if attempt.is_recurring else headers)
+            self._span = sentry_sdk.start_span(
+                name=attempt.name, attributes=attributes, parent_span=None, links=links
+            )
+
+    def check_in(self) -> None:
+        with self.activated():
+            self._monitor = _Monitor(self._attempt)
+            self._monitor.begin()
+
+    @contextmanager
+    def activated(self) -> Iterator[None]:
+        with use_isolation_scope(self._isolation), use_scope(self._current):
+            yield
+
+    @contextmanager
+    def quiet(self) -> Iterator[None]:
+        with self.activated(), sentry_sdk.new_scope() as scope:
+            scope.add_event_processor(_drop_log_event)
+            yield
+
+    def report(self, error: BaseException) -> None:
+        with self.activated():
+            event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
+            sentry_sdk.capture_event(event, hint=hint)
+
+    def end(self, outcome: SpanOutcome) -> None:
+        with self.activated():
+            if self._monitor is not None:
+                self._monitor.end(outcome)
+            self._span.set_attribute("uring.outcome", outcome)
+            self._span.status = "error" if outcome == "failed" else "ok"
+            self._span.end()
+
+    def flush(self) -> None:
+        with self.activated():
+            sentry_sdk.flush(FLUSH_SECONDS)
+
+
+def _drop_log_event(event: Event, hint: Hint) -> Event | None:
+    return None if "log_record" in hint else event
+
+
+class _Monitor:
+    """The check-in of an attempt.  It stays open while the run is snoozed or interrupted."""
+
+    def __init__(self, attempt: Attempt) -> None:
+        self._slug = re.sub(r"[^\w-]+", "-", attempt.name.lower()).strip("-")[:SLUG_LENGTH]
+        self._config = _monitor_config(attempt.timetable)
+        self._began = time.monotonic()
+        options = sentry_sdk.get_client().options
+        parts = (options.get("dsn"), options.get("environment"), attempt.run_id, attempt.failures)
+        self._id = uuid.uuid5(uuid.NAMESPACE_OID, repr(parts)).hex  # the same in all workers
+
+    def begin(self) -> None:
+        capture_checkin(self._slug, self._id, "in_progress", None, self._config)
+
+    def end(self, outcome: SpanOutcome) -> None:
+        if (status := _CHECK_IN_STATUSES.get(outcome)) is not None:
+            seconds = time.monotonic() - self._began
+            capture_checkin(self._slug, self._id, status, seconds, self._config)
+
+
+def _monitor_config(timetable: Timetable) -> MonitorConfig | None:
+    """Return None for a timetable that needs seconds, which Sentry's monitors do not have."""
+    schedule: Any
+    if timetable.cron is not None and len(timetable.cron.split()) == 5:
+        schedule = {"type": "crontab", "value": timetable.cron}
+    elif timetable.every is not None and timetable.every % 60_000 == 0:
+        schedule = {"type": "interval", "value": timetable.every // 60_000, "unit": "minute"}
+    else:
+        return None
+    return {"schedule": schedule, "timezone": timetable.zone}
