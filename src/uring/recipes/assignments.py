@@ -5,6 +5,7 @@ For the set ``bots``, the partitions are called ``assignments:bots``, and these 
 
 - ``items/BITS/NAME``: an item, with its data.
 - ``errors/BITS/NAME``: the last error of its work.
+- ``outbox/NN``: the fences that keep the changes from a database's outbox in order.
 
 BITS are the low bits of the name's hash, the lowest first.  If the number of partitions is a power
 of two, the items of one partition therefore share a prefix.  No key depends on that number, so
@@ -42,6 +43,7 @@ class Keys:
 
     def __init__(self, name: str) -> None:
         self.items, self.errors = f"{PREFIX}{name}/items/", f"{PREFIX}{name}/errors/"
+        self.outbox = f"{PREFIX}{name}/outbox/"
         self.partitions = PARTITIONS_PREFIX + name
 
     def item(self, name: str) -> str:

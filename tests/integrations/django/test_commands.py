@@ -30,6 +30,12 @@ timers("a/b").handler()(job)
 timers("concurrency").handler(concurrency=0)(job)
 timers("option").handler(retry=0)(job)
 reminders.handler()(job)
+from uring.integrations.django import assignments
+assignments("items/a").handler(job)
+assignments("async items").handler(coroutine)
+assignments("count", count=0).handler(job)
+assignments("twice").handler(job)
+assignments("twice").handler(max_items=1)(job)
 class Router:
     def allow_migrate(self, db, app_label, **hints):
         return db == "default"
@@ -42,6 +48,18 @@ def slow(run):
     Effect.objects.create(text="finished")
     print("begun", flush=True)
     run.wait_lost(run.data)
+"""
+ONLY_ITEMS = """
+from uring.integrations.django import assignments, registry
+registry.jobs.clear()
+@assignments("accounts", count=2, ttl=600).handler
+def poll(account):
+    with account.transaction():
+        Effect.objects.create(text=account.name)
+    print("serving", flush=True)
+    if account.data:
+        raise SystemExit(account.data)
+    account.wait_lost()
 """
 HOOK = """
 from contextlib import contextmanager
@@ -105,6 +123,10 @@ class CheckTests(ProjectTestCase):
             "'option': .uring.E002.*retry",
             "'reminders': .uring.E003",
             "'router': .uring.E004",
+            "'items/a': .uring.E002",
+            "'async items': .uring.E002",
+            "'count': .uring.E002.*count",
+            "'twice': .uring.E003",
         ):
             self.assertRegex(output, named)
 
@@ -167,6 +189,30 @@ class WorkerTests(ProjectTestCase):
         self.assertNotIn("Traceback", self.finish(worker, 130))
         self.assertEqual(self.effects(), [])
         self.assertIsNotNone(self.client.timers("slow").get("a"))
+
+    def start_serving(self, data=None):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint}
+        self.manage("migrate", "--run-syncdb")
+        self.enterContext(Client(node.endpoint)).assignments("accounts").add("a", data)
+        worker = self.start("uring_worker", jobs=ONLY_ITEMS)
+        read_until(worker, "serving")
+        return worker
+
+    def test_sigterm_hands_items_over(self):
+        first = self.start_serving()
+        first.terminate()
+        self.assertNotIn("Traceback", self.finish(first))
+        read_until(self.start("uring_worker", jobs=ONLY_ITEMS), "serving")
+        self.assertEqual(self.effects(), [("a",), ("a",)])
+
+    def test_exit_of_an_item_handler_ends_the_worker(self):
+        self.finish(self.start_serving(data=3), 3)
+
+    def test_only_a_worker_with_items_needs_their_migration(self):
+        self.manage("migrate", "uring", "0002")
+        self.assertIn("uring_item_outbox", self.manage("uring_worker", jobs=ONLY_ITEMS, code=1))
+        read_until(self.start("uring_worker"), "Running")
 
     def test_token_without_the_timers(self):
         node = self.enterContext(fresh_node())

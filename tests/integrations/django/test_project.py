@@ -18,7 +18,7 @@ from uring.testbed.node import fresh_node
 @slow
 class ProjectTests(ProjectTestCase):
     def run_cases(self):
-        for cases in ("locks", "jobs", "outbox", "relay", "settings", "delayed", "limits"):
+        for cases in ("locks", "jobs", "outbox", "relay", "settings", "delayed", "limits", "items"):
             self.manage("test", f"{PROJECT}.cases_{cases}")
 
     def test_cases_pass_on_sqlite(self):

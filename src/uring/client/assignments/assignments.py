@@ -115,8 +115,8 @@ class Assignments(Generic[Data]):
         KiB, or a value of the set's ``data_type``.  Raises ValueError or TypeError for an invalid
         argument.
         """
-        key = self._keys.item(_check_name(name))
-        record = _encode(self._data_type.to_json(data))
+        key = self._keys.item(check_item_name(name))
+        record = encode_item(self._data_type.to_json(data))
         store = [put_op(key, record), delete_op(self._keys.error(name))]
         done = await self._context.calls.txn([compare(key, "value", record)], [], store)
         return not done.succeeded
@@ -127,7 +127,7 @@ class Assignments(Generic[Data]):
         This method does not wait for the item's work to stop.  However, any further ``put`` or
         ``txn`` on the worker's :class:`Assignment` raises LockLost.
         """
-        key = self._keys.item(_check_name(name))
+        key = self._keys.item(check_item_name(name))
         delete = [delete_op(key), delete_op(self._keys.error(name))]
         done = await self._context.calls.txn([compare(key, "created", 0, ">")], delete)
         return done.succeeded
@@ -135,7 +135,7 @@ class Assignments(Generic[Data]):
     async def get(self, name: str) -> AssignmentInfo[Data] | None:
         """Return an :class:`AssignmentInfo` for the item ``name``, or None if it does not exist."""
         calls = self._context.calls
-        item = await calls.get(self._keys.item(_check_name(name)), detail=True)
+        item = await calls.get(self._keys.item(check_item_name(name)), detail=True)
         if item is None:
             return None
         return self._as_info(name, item, await calls.get(self._keys.error(name), detail=True))
@@ -166,7 +166,7 @@ class Assignments(Generic[Data]):
 
     async def owner(self, name: str) -> Owner | None:
         """Return the :class:`Owner` of the item ``name``, or None if it is unowned or missing."""
-        item = await self._context.calls.get(self._keys.item(_check_name(name)), detail=True)
+        item = await self._context.calls.get(self._keys.item(check_item_name(name)), detail=True)
         with suppress(NotFound):  # no worker has started yet
             if item is not None and (owner := await self.partitions.owner(name)):
                 return evolve(owner, token=max(owner.token, item.revision))
@@ -196,6 +196,15 @@ class Assignments(Generic[Data]):
             items are marked with an error, and wait until there is room.  Defaults to 2000 in the
             blocking client, and 50,000 in asyncio and Twisted.
         """
+        with self._context.runtime.stopped_by_sigterm(self.stop):
+            await self._serve(work, stop_within, max_items)
+
+    async def _serve(
+        self,
+        work: Callable[[Assignment[Data]], Awaitable[Any]],
+        stop_within: float | None = None,
+        max_items: int | None = None,
+    ) -> None:
         runtime = self._context.runtime
         runtime.check_work(work)
         if max_items is None:
@@ -220,11 +229,11 @@ class Assignments(Generic[Data]):
         self.partitions.stop()
 
 
-def _check_name(name: str) -> str:
+def check_item_name(name: str) -> str:
     return check_name("the name of an item", name, NAME_BYTES_MAX)
 
 
-def _encode(data: Any) -> str:
+def encode_item(data: Any) -> str:
     """Return the same text for equal data, in whichever order its dictionaries were built."""
     record = Record(json_text.decode(encode_data(data)))
     return msgspec.json.encode(record, order="deterministic").decode()

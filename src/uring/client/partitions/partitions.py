@@ -308,18 +308,18 @@ class Partitions:
             seconds to stop.
         """
         self._runtime.check_work(work)
-        await self._run(partial(self._runtime.call_work, work), stop_within)
+        with self._runtime.stopped_by_sigterm(self.stop):
+            await self._run(partial(self._runtime.call_work, work), stop_within)
 
     async def _run(
         self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None
     ) -> None:
-        """Do as :meth:`run` does, with work that runs in the event loop in every client."""
+        """Like :meth:`run`, but ignore SIGTERM, and run ``work`` in the loop in every client."""
         stop_within = check_timeout("stop_within", stop_within)
-        with self._runtime.stopped_by_sigterm(self.stop):
-            async with self:
-                async for part in self:
-                    part.stop_within = stop_within
-                    self._runtime.spawn(serve(self._runtime, part, work, self._stop_and_exit))
+        async with self:
+            async for part in self:
+                part.stop_within = stop_within
+                self._runtime.spawn(serve(self._runtime, part, work, self._stop_and_exit))
         if self._exit is not None:
             raise self._exit
 

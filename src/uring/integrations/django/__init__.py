@@ -12,6 +12,7 @@ Start with ``schedules.py``, which registers the jobs that ``manage.py uring_wor
 database logic is in ``uring.integrations.sql``, and ``backend.py`` adapts it to Django.
 """
 
+from uring.integrations.django.assignment_sets import AssignmentSet, OwnedItem, assignments
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.live import live_settings
@@ -21,7 +22,10 @@ from uring.integrations.django.schedules import schedule
 from uring.integrations.django.timer_sets import TimerSet, timers
 
 __all__ = [
+    "AssignmentSet",
+    "OwnedItem",
     "TimerSet",
+    "assignments",
     "atomic_lock",
     "backlog",
     "client",

@@ -9,8 +9,9 @@ from django.core.checks import CheckMessage, Error
 from django.core.exceptions import ImproperlyConfigured
 from django.db import router
 
+from uring.integrations.django.assignment_sets import ItemHandler, item_handlers
 from uring.integrations.django.configuration import client_configuration, keep_days
-from uring.integrations.django.registry import add_job_hooks, jobs
+from uring.integrations.django.registry import Job, add_job_hooks, jobs
 
 
 def check_settings(**arguments: Any) -> list[CheckMessage]:
@@ -28,17 +29,19 @@ def check_jobs(**arguments: Any) -> list[CheckMessage]:
         return []
     errors: list[CheckMessage] = []
     titles = set()
-    for job in jobs:
+    declared: list[Job | ItemHandler] = [*jobs, *item_handlers]
+    for job in declared:
         try:
             job.check()
         except (ValueError, TypeError, ImproperlyConfigured) as error:
             errors.append(Error(str(error), obj=job.title, id="uring.E002"))
             continue
         if job.title in titles:
-            hint = "Each schedule needs a name of its own, and a set of timers has one handler."
+            hint = "Each schedule needs a name of its own, and a set has only one handler."
             errors.append(Error("it is declared twice", hint, job.title, "uring.E003"))
         titles.add(job.title)
-        if job.atomic and not router.allow_migrate_model(job.using, apps.get_model("uring.Fence")):
+        is_atomic = isinstance(job, Job) and job.atomic
+        if is_atomic and not router.allow_migrate_model(job.using, apps.get_model("uring.Fence")):
             text = f"a database router keeps the uring app's table out of {job.using!r}"
             hint = "atomic=True needs the table in the database of its transaction."
             errors.append(Error(text, hint, job.title, "uring.E004"))

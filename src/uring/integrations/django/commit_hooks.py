@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 from attrs import define, field
 from django.db import DEFAULT_DB_ALIAS, connections
 
-from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.sql.outbox import Outbox
 
 if TYPE_CHECKING:
@@ -33,6 +32,7 @@ class RelayHook(Hook):
     """
 
     using: str
+    outbox: Outbox
     digests: list[str]
     of_transaction: dict[str, str]
 
@@ -42,10 +42,10 @@ class RelayHook(Hook):
         elif self.of_transaction:
             sets = self.of_transaction.copy()
             self.of_transaction.clear()
-            Outbox(DjangoBackend(self.using)).after_commit(sets)
+            self.outbox.after_commit(sets)
 
     def apply(self) -> None:
-        Outbox(DjangoBackend(self.using)).flush(self.digests)
+        self.outbox.flush(self.digests)
 
 
 @define(eq=False)
@@ -86,10 +86,13 @@ def _is_in_test_case(connection: BaseDatabaseWrapper, depth: int) -> bool:
     return bool(blocks) and getattr(blocks[depth], "_from_testcase", False)
 
 
-def relay_on_commit(connection: BaseDatabaseWrapper, sets: Mapping[str, str]) -> None:
+def relay_on_commit(
+    connection: BaseDatabaseWrapper, outbox: Outbox, sets: Mapping[str, str]
+) -> None:
     earlier = (hook for _, hook, _ in reversed(connection.run_on_commit))
-    shared = next((each.of_transaction for each in earlier if isinstance(each, RelayHook)), {})
-    hook = RelayHook(connection.alias, list(sets), shared)
+    alike = (each for each in earlier if isinstance(each, RelayHook) and each.outbox == outbox)
+    shared = next((each.of_transaction for each in alike), {})
+    hook = RelayHook(connection.alias, outbox, list(sets), shared)
     shared.update(sets)
     # An atomic job has not failed if its process dies before a robust hook.  Tests need the errors.
     connection.on_commit(hook, robust=not _is_in_test_case(connection, 0))

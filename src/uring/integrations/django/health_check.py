@@ -9,7 +9,7 @@ from uring.client.health import Health
 from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.lazy_client import client
 from uring.integrations.django.lent_connections import borrowed, call_in_thread
-from uring.integrations.django.outbox import used_databases
+from uring.integrations.django.outbox import used_databases, used_outboxes
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS
 from uring.integrations.sql.health import database_problems
 
@@ -22,7 +22,9 @@ def health() -> Health:
     """
     problems = list(client.health().problems)
     for alias in used_databases():
-        problems += database_problems(DjangoBackend(alias), partial(_call, alias))
+        problems += database_problems(
+            DjangoBackend(alias), used_outboxes(alias), partial(_call, alias)
+        )
     return Health(problems)
 
 

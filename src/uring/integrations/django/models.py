@@ -27,8 +27,8 @@ class Fence(models.Model):
         return f"{self.kind} {self.key}"
 
 
-class Outbox(models.Model):
-    """A row that holds a timer's latest change until the change has reached the cluster."""
+class _Change(models.Model):
+    """A row that holds the latest change of something until the change has reached the cluster."""
 
     digest = models.CharField(max_length=64, primary_key=True)
     change_id = models.CharField(max_length=32)
@@ -44,8 +44,24 @@ class Outbox(models.Model):
     claimed_until = models.BigIntegerField()
 
     class Meta:
-        default_permissions = ()
-        indexes = [models.Index(fields=["claimed_until"], name="uring_outbox_claim")]
+        abstract = True
 
     def __str__(self) -> str:
         return f"{self.timers}/{self.name}"
+
+
+class Outbox(_Change):
+    """A change of a timer."""
+
+    class Meta:
+        default_permissions = ()
+        indexes = [models.Index(fields=["claimed_until"], name="uring_outbox_claim")]
+
+
+class ItemOutbox(_Change):
+    """A change of an item."""
+
+    class Meta:
+        db_table = "uring_item_outbox"
+        default_permissions = ()
+        indexes = [models.Index(fields=["claimed_until"], name="uring_item_outbox_claim")]

@@ -1,4 +1,4 @@
-"""Decides whether a timer change goes through a database's outbox or directly to the cluster."""
+"""Decides whether a change of a timer or an item goes through an outbox or directly to uring."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from uring.integrations.django.lazy_client import context
 from uring.integrations.django.lent_connections import NoAnswer, borrowed, call_in_thread
 from uring.integrations.django.registry import jobs
 from uring.integrations.sql.backend import VENDORS
-from uring.integrations.sql.outbox import Outbox, sets_by_digest
+from uring.integrations.sql.item_backend import ItemBackend, for_items, item_set_name
+from uring.integrations.sql.outbox import Outbox, sets_by_digest, total_backlog
 from uring.integrations.sql.outbox_table import Backlog, Row
 from uring.integrations.sql.table_access import Access
 
@@ -32,12 +33,18 @@ ANSWER_SECONDS_MIN = 2.0
 """A database that may have an outbox gets the client's timeout to answer, but at least this."""
 UNUSED_SECONDS = 0.5
 """How long to wait for a database that had no outbox when it last answered."""
-_has_outbox: dict[str, bool] = {}
-"""Whether each database had a writable outbox, as far as this process has seen."""
+_has_outbox: dict[Outbox, bool] = {}
+"""Whether each outbox was writable, as far as this process has seen."""
+_item_databases: set[str | None] = set()
+"""The ``using`` of each set of items.  A project without any never looks at their table."""
+
+
+def use_items(using: str | None) -> None:
+    _item_databases.add(using)
 
 
 def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
-    """Report the committed timer changes that have not reached the cluster yet.
+    """Report the committed changes of timers and items that have not reached the cluster yet.
 
     Returns a named tuple with the number of pending changes in the database ``using`` as ``size``,
     and the age of the oldest one in seconds as ``age``.
@@ -45,78 +52,98 @@ def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
     check_alias(using)
     if not _is_supported(connections[using]):  # its changes bypass the outbox
         return Backlog(0, 0.0)
-    return Outbox(DjangoBackend(using)).backlog()
+    return total_backlog(used_outboxes(using))
 
 
 def start_relay() -> None:
-    """Start sending leftover timer changes from every database's outbox to the cluster.
+    """Start sending leftover changes from every database's outbox to the cluster.
 
     The relay runs in the background until the client is closed.  ``manage.py uring_worker`` starts
     it automatically, so call this only in other long-running processes.
     """
     used = used_databases()
     for using in _databases():
-        backend = DjangoBackend(using)
-        backend.wait(Outbox(backend).start_relay(is_used=using in used))
+        for outbox in used_outboxes(using):
+            outbox.backend.wait(outbox.start_relay(is_used=using in used))
 
 
-def change_timers(
-    timers: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
+def used_outboxes(alias: str) -> list[Outbox]:
+    backend = DjangoBackend(alias)
+    return [Outbox(backend), Outbox(ItemBackend(backend))] if _item_databases else [Outbox(backend)]
+
+
+def _outbox_of(set_name: str, alias: str) -> Outbox:
+    backend = DjangoBackend(alias)
+    return Outbox(backend if item_set_name(set_name) is None else ItemBackend(backend))
+
+
+def _title(set_name: str) -> str:
+    items = item_set_name(set_name)
+    return f"the timers {set_name!r}" if items is None else f"the items {items!r}"
+
+
+def change_set(
+    set_name: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
 ) -> T | None:
     """Write ``rows`` to the outbox if a transaction is open, or else call ``change()``.
 
-    ``change`` applies the same timer changes directly, and its result is returned.
+    ``change`` applies the same changes directly, and its result is returned.
     """
     if using is not None:
         check_alias(using)
-    directly = partial(_change_directly, timers, using, rows, change)
+    directly = partial(_change_directly, set_name, using, rows, change)
     waiting = open_transactions()
     if not waiting:
         return directly()
     chosen = waiting[0] if using is None else connections[using]
+    outbox = _outbox_of(set_name, chosen.alias)
+    connection = DjangoConnection(chosen.alias)
+    if isinstance(outbox.backend, ItemBackend):
+        for_items(connection)
     if not all(each.in_atomic_block for each in waiting):
-        raise TransactionManagementError("without autocommit, change timers in an atomic block")
+        raise TransactionManagementError("without autocommit, make changes in an atomic block")
     if using is None and len(waiting) > 1:
-        reason = "several databases have open transactions; choose one with timers(using=...)"
+        reason = "several databases have open transactions; choose one with using="
     elif not chosen.in_atomic_block:
         reason = f"the database {using!r} has no open transaction, but another one has"
     elif not _is_supported(chosen):
         reason = "the outbox needs PostgreSQL, or SQLite 3.35 or later"
-    elif Outbox(DjangoBackend(chosen.alias)).add(DjangoConnection(chosen.alias), rows):
-        _has_outbox[chosen.alias] = True
-        relay_on_commit(chosen, sets_by_digest(rows))
+    elif outbox.add(connection, rows):
+        _has_outbox[outbox] = True
+        relay_on_commit(chosen, outbox, sets_by_digest(rows))
         return None
     else:
         reason = (
-            f"the database {chosen.alias!r} has no writable table {DjangoConnection.outbox_table}; "
+            f"the database {chosen.alias!r} has no writable table {connection.outbox_table}; "
             f"run manage.py migrate --database {chosen.alias}"
         )
-    _warn_once(f"changes to the timers {timers!r} can be lost after they are committed: {reason}")
+    _warn_once(f"changes to {_title(set_name)} can be lost after they are committed: {reason}")
     change_on_commit(waiting, partial(directly, is_committed=True))
     return None
 
 
 def _change_directly(
-    timers: str,
+    set_name: str,
     using: str | None,
     rows: Sequence[Row],
     change: Callable[[], T],
     is_committed: bool = False,
 ) -> T:
     for alias in outbox_databases(using):
-        outbox = Outbox(DjangoBackend(alias))
+        outbox = _outbox_of(set_name, alias)
         with borrowed(alias):
-            if (access := _access(timers, alias, is_committed)) is not None:
-                call_in_thread(alias, partial(outbox.supersede, timers, rows, access))
+            if (access := _access(set_name, alias, is_committed)) is not None:
+                call_in_thread(alias, partial(outbox.supersede, set_name, rows, access))
     return change()
 
 
-def _access(timers: str, alias: str, is_committed: bool) -> Access | None:
-    """Return the access to a database's outbox, or None to change the timers without it."""
-    may_have_outbox = _has_outbox.get(alias, True)
+def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
+    """Return the access to a database's outbox, or None to make the change without it."""
+    outbox = _outbox_of(set_name, alias)
+    may_have_outbox = _has_outbox.get(outbox, True)
     seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
-        access = call_in_thread(alias, partial(_read_access, alias), seconds)
+        access = call_in_thread(alias, partial(_read_access, outbox, alias), seconds)
     except Exception as error:  # also in a test without databases
         if isinstance(error, NoAnswer) and not may_have_outbox:
             return None
@@ -124,22 +151,20 @@ def _access(timers: str, alias: str, is_committed: bool) -> Access | None:
         if isinstance(error, NoAnswer) and not is_committed:
             raise Unavailable(
                 f"the database {alias!r} does not answer, and its outbox may have an earlier "
-                "change of the timer; if it is not used for timers, name the right one with "
-                "timers(using=...)"
+                "change; if uring does not use it, name the right one with using="
             ) from None
         _warn_once(
-            f"the timers {timers!r} are being changed without checking the outbox of the "
+            f"{_title(set_name)} are being changed without checking the outbox of the "
             f"database {alias!r}, which cannot be read: {type(error).__name__}"
         )
         return None
     # A read-only database is a replica, unless this is a failover of one that takes writes.
-    is_failover = access is Access.READ_ONLY and _has_outbox.get(alias, alias == DEFAULT_DB_ALIAS)
-    _has_outbox[alias] = access is Access.WRITABLE or is_failover
-    return access if _has_outbox[alias] else None
+    is_failover = access is Access.READ_ONLY and _has_outbox.get(outbox, alias == DEFAULT_DB_ALIAS)
+    _has_outbox[outbox] = access is Access.WRITABLE or is_failover
+    return access if _has_outbox[outbox] else None
 
 
-def _read_access(alias: str) -> Access:
-    outbox = Outbox(DjangoBackend(alias))
+def _read_access(outbox: Outbox, alias: str) -> Access:
     if connections[alias].connection is not None:
         try:
             return outbox.access()
@@ -155,7 +180,7 @@ def outbox_databases(using: str | None) -> list[str]:
 
 def used_databases() -> list[str]:
     """Return those databases with an outbox that the project is known to use for jobs."""
-    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs)}
+    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *_item_databases}
     return [each for each in _databases() if each in used]
 
 

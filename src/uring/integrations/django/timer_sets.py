@@ -19,7 +19,7 @@ from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client, context
-from uring.integrations.django.outbox import change_timers, outbox_databases
+from uring.integrations.django.outbox import change_set, outbox_databases
 from uring.integrations.django.registry import Caller, Job, jobs
 from uring.integrations.sql.job_options import (
     HandlerOptions,
@@ -80,7 +80,7 @@ class TimerSet(Generic[Data]):
         """
         timers, given = self._timers, self._for_client(options)
         rows = rows_to_set(timers, name, given)
-        return change_timers(timers.name, self.using, rows, partial(timers.set, name, **given))
+        return change_set(timers.name, self.using, rows, partial(timers.set, name, **given))
 
     def set_many(
         self, timers: Mapping[str, TimerArguments[Data]], *, replace: Replace = True
@@ -94,7 +94,7 @@ class TimerSet(Generic[Data]):
         if isinstance(timers, Mapping):
             timers = {name: self._for_client(options) for name, options in timers.items()}
         rows = rows_to_set_many(own, timers, replace)
-        change_timers(own.name, self.using, rows, partial(own.set_many, timers, replace=replace))
+        change_set(own.name, self.using, rows, partial(own.set_many, timers, replace=replace))
 
     def cancel(self, name: str) -> bool | None:
         """Delete the timer ``name``.
@@ -104,7 +104,7 @@ class TimerSet(Generic[Data]):
         """
         timers = self._timers
         rows = rows_to_cancel(timers, name)
-        return change_timers(timers.name, self.using, rows, partial(timers.cancel, name))
+        return change_set(timers.name, self.using, rows, partial(timers.cancel, name))
 
     def retry(self, name: str) -> bool:
         """Retry the timer ``name`` now if it has failed, and return whether it was retried.

@@ -4,6 +4,6 @@ The logic is written once, as blocking code.  Django and SQLAlchemy each supply 
 it.
 
 Start with ``backend.py``.  ``fence_table.py`` ensures that each run commits only once, and that
-previous lock holders are rejected.  ``outbox_relay.py`` delivers committed timer changes to the
-cluster.
+previous lock holders are rejected.  ``outbox_relay.py`` delivers committed changes of timers and
+items to the cluster.
 """

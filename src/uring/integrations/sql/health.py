@@ -1,35 +1,38 @@
-"""Checks whether a database can record runs and timer changes, and whether they are relayed."""
+"""Checks whether a database can record runs and changes, and whether they are relayed."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from uring.client.jobs.error_text import describe_error
 from uring.integrations.sql.backend import Backend
-from uring.integrations.sql.outbox import Outbox
+from uring.integrations.sql.outbox import Outbox, total_backlog
 from uring.integrations.sql.outbox_problems import STUCK_SECONDS
 from uring.integrations.sql.table_access import Access, table_access
 
 
 def database_problems(
-    backend: Backend, call: Callable[[Callable[[], list[str]]], list[str]]
+    backend: Backend,
+    outboxes: Sequence[Outbox],
+    call: Callable[[Callable[[], list[str]]], list[str]],
 ) -> list[str]:
     """``call`` runs the check, and raises an exception if the database takes too long."""
     try:
-        return call(partial(_inspect, backend))
+        return call(partial(_inspect, backend, outboxes))
     except Exception as error:
         reason = str(describe_error(error)).partition("\n")[0]
         return [f"{backend.title} cannot be reached: {reason}"]
 
 
-def _inspect(backend: Backend) -> list[str]:
-    with backend.connect() as connection:
-        for table in connection.fence_table, connection.outbox_table:
-            access = table_access(connection, table)
-            if access is not Access.WRITABLE:
-                return [f"{table} of {backend.title} cannot be used: {access.value}"]
-    size, age = Outbox(backend).backlog()
+def _inspect(backend: Backend, outboxes: Sequence[Outbox]) -> list[str]:
+    for outbox in outboxes:
+        with outbox.backend.connect() as connection:
+            for table in connection.fence_table, connection.outbox_table:
+                access = table_access(connection, table)
+                if access is not Access.WRITABLE:
+                    return [f"{table} of {backend.title} cannot be used: {access.value}"]
+    size, age = total_backlog(outboxes)
     if age < STUCK_SECONDS:
         return []
     return [f"the outbox of {backend.title} is {age:.0f} s behind; waiting changes: {size}"]

@@ -1,4 +1,7 @@
-"""The transactional outbox for timer changes, as used by the framework integrations."""
+"""The transactional outbox for timer changes, as used by the framework integrations.
+
+With an ``ItemBackend``, the same code relays changes of items.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from uring.client.jobs.tracing import without_root_spans
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.outbox_fences import refuse_older_relays
+from uring.integrations.sql.outbox_fences import keys_of, refuse_older_relays
 from uring.integrations.sql.outbox_problems import undecodable
 from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_sweeper import Sweeper, is_cluster_outage
@@ -32,7 +35,6 @@ from uring.integrations.sql.outbox_table import (
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import Access
 from uring.integrations.sql.timer_cancellation import running_timer
-from uring.recipes.timers import Keys
 
 T = TypeVar("T")
 ANSWER_SECONDS = 0.3
@@ -86,7 +88,7 @@ class Outbox:
         except RowBusy:
             pass
         except Exception:
-            backend.log.exception("cannot relay timers after a commit; they remain in the outbox")
+            backend.log.exception("cannot relay changes after a commit; they remain in the outbox")
         if sweeper is not None:
             backend.wait(sweeper.start())
 
@@ -127,7 +129,7 @@ class Outbox:
                 raise
             sweeper.unreachable = timers
             self.backend.log.warning(
-                "timers remain in the outbox until the cluster is available: %s", error
+                "changes remain in the outbox until the cluster is available: %s", error
             )
             return False
         return relay.deleted == expected or not relay.table.read(digests)
@@ -179,7 +181,7 @@ class Outbox:
             }
             if waiting and runtime.seconds() > deadline:
                 raise Unavailable(
-                    f"an earlier change of the timer has not left the outbox in {timeout:g} s; "
+                    f"an earlier change has not left the outbox in {timeout:g} s; "
                     "an open transaction may have locked its row"
                 )
             if waiting:
@@ -201,7 +203,7 @@ class Outbox:
             return
         try:
             self.flush(digests)
-            self._ask(partial(refuse_older_relays, Keys(timers), digests))
+            self._ask(partial(refuse_older_relays, keys_of(timers), digests))
         except DiskFull:
             if any(row.record is not None for row in rows):
                 raise
@@ -220,7 +222,7 @@ class Outbox:
                 with atomic_with_row(backend, connection, backend.context.timeout, write):
                     pass
         except RowBusy:
-            raise Unavailable("an open transaction has locked the timer's outbox row") from None
+            raise Unavailable("an open transaction has locked the outbox row") from None
         backend.wait(backend.wait(Sweeper.of(backend)).start())
 
     def access(self) -> Access:
@@ -251,3 +253,8 @@ class Outbox:
 
     def _now_ms(self) -> int:
         return now_ms(self.backend.context)
+
+
+def total_backlog(outboxes: Iterable[Outbox]) -> Backlog:
+    backlogs = [each.backlog() for each in outboxes]
+    return Backlog(sum(each.size for each in backlogs), max(each.age for each in backlogs))

@@ -8,7 +8,7 @@ next relay that writes to the fence drops the receipts whose rows are gone.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Self
+from typing import Any, Self, TypeAlias
 
 from attrs import evolve, frozen
 
@@ -16,10 +16,12 @@ from uring.client.jobs.timers.changes import TimerChange
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, put_op
+from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.outbox_table import Row
+from uring.recipes import assignments, timers
 from uring.recipes.stored_json import Stored
-from uring.recipes.timers import Keys
 
+Keys: TypeAlias = timers.Keys | assignments.Keys
 FENCES = 64
 """The number of fence keys per timer set.  This must not change between releases."""
 RECEIPTS_MAX = 100
@@ -95,6 +97,12 @@ class Fence:
     def interrupt(self) -> dict[str, Any]:
         """Return an operation that rejects all relays in progress, and keeps the receipts."""
         return evolve(self, continues=False).store()
+
+
+def keys_of(name: str) -> Keys:
+    """Return the keys of the set of timers or items that has this name in outbox rows."""
+    items = item_set_name(name)
+    return timers.Keys(name) if items is None else assignments.Keys(items)
 
 
 def fence_key(keys: Keys, digest: str) -> str:

@@ -81,6 +81,6 @@ class OutboxProblems:
 
 def undecodable(row: Row) -> str:
     return (
-        f"{row.title} cannot be decoded; upgrade this process, or set or cancel the timer in a "
+        f"{row.title} cannot be decoded; upgrade this process, or make a new change in a "
         "transaction"
     )

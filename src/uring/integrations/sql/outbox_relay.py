@@ -25,10 +25,18 @@ from uring.client.jobs.timers.history import store_keep
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
-from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key, read_fences
+from uring.integrations.sql.item_changes import change_items
+from uring.integrations.sql.outbox_fences import (
+    Fence,
+    Keys,
+    Receipt,
+    fence_key,
+    keys_of,
+    read_fences,
+)
 from uring.integrations.sql.outbox_known_fences import KnownFences
 from uring.integrations.sql.outbox_table import Claim, OutboxTable, Row
-from uring.recipes.timers import Keys
+from uring.recipes import assignments
 
 T = TypeVar("T")
 _FIRST_PAUSE_SECONDS = 0.002
@@ -72,11 +80,11 @@ class Relay:
 
     def relay(self, timers: str, claims: Collection[Claim]) -> None:
         """Apply and delete the claimed rows of one timer set."""
-        self._relay(Keys(timers), {each.digest: each.change_id for each in claims}, None)
+        self._relay(keys_of(timers), {each.digest: each.change_id for each in claims}, None)
 
     def claim_and_relay(self, timers: str, digests: Collection[str], now: int) -> None:
         """Relay rows that were committed ``now``, with as few round trips as possible."""
-        keys = Keys(timers)
+        keys = keys_of(timers)
         wanted = _fence_keys(keys, digests)
         try:
             fences = self.known_fences.recall(wanted) or self._read_fences(keys, wanted)
@@ -193,10 +201,14 @@ class Relay:
     def _change(self, keys: Keys, changes: Sequence[TimerChange]) -> list[Changed]:
         if not changes:
             return []
+        if isinstance(keys, assignments.Keys):
+            return self.ask(partial(change_items, keys=keys, changes=changes))
         now = now_ms(self.table.backend.context)
         return self.ask(partial(change_timers, keys=keys, changes=changes, now=now))
 
     def _store_keep(self, keys: Keys, rows: Iterable[Row]) -> None:
+        if isinstance(keys, assignments.Keys):
+            return
         if (keep := next((row.keep for row in rows if row.keep is not None), None)) is not None:
             self.ask(lambda _: store_keep(self.table.backend.context, keys, keep))
 

@@ -16,13 +16,13 @@ from uring.client.errors import is_transient
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
+from uring.integrations.sql.outbox_fences import Keys, keys_of
 from uring.integrations.sql.outbox_known_fences import KnownFences
 from uring.integrations.sql.outbox_problems import OutboxProblems
 from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_table import CLAIM_SECONDS, OutboxTable
 from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sql.table_access import Access
-from uring.recipes.timers import Keys
 from uring.runtime.base import Condition
 
 T = TypeVar("T")
@@ -142,7 +142,7 @@ class Sweeper:
         """Relay one batch, and return whether that has removed any row."""
         self._store_commit_times()
         if self.unreachable is not None:
-            self._probe(Keys(self.unreachable))
+            self._probe(keys_of(self.unreachable))
         if not self._can_write():
             return False
         relay = Relay(self._table, self._ask, CLAIM_SECONDS)

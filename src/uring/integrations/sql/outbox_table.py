@@ -24,6 +24,7 @@ from uring.integrations.sql.backend import (
     unquoted,
 )
 from uring.integrations.sql.change_series import Series
+from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.row_locks import busy_timeout
 from uring.integrations.sql.table_access import (
     IDENTITY,
@@ -52,7 +53,7 @@ _MERGED = ("change_id", "record", "replaces", "keep", "called", "committed")
 
 
 class Backlog(NamedTuple):
-    """The committed timer changes that have not reached the cluster yet.
+    """The committed changes of timers and items that have not reached the cluster yet.
 
     :ivar size: The number of pending changes.
     :ivar age: The age of the oldest pending change in seconds, or 0 if there are none.
@@ -84,6 +85,8 @@ class Row(NamedTuple):
 
     @property
     def title(self) -> str:
+        if (items := item_set_name(self.set_name)) is not None:
+            return f"a change of the item {unquoted(self.name)!r:.100} in {items!r}"
         return f"a change of the timer {unquoted(self.name)!r:.100} in {self.set_name!r}"
 
     @property

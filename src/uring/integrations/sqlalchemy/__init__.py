@@ -14,6 +14,17 @@ Start with ``blocking.py``.  Both ``blocking.py`` and ``asyncio.py`` wrap the bl
 """
 
 from uring.integrations.sqlalchemy.asyncio import AsyncDatabase, AsyncTimerSet
+from uring.integrations.sqlalchemy.asyncio_items import AsyncAssignmentSet, AsyncOwnedItem
 from uring.integrations.sqlalchemy.blocking import Database, TimerSet
+from uring.integrations.sqlalchemy.blocking_items import AssignmentSet, OwnedItem
 
-__all__ = ["AsyncDatabase", "AsyncTimerSet", "Database", "TimerSet"]
+__all__ = [
+    "AssignmentSet",
+    "AsyncAssignmentSet",
+    "AsyncDatabase",
+    "AsyncOwnedItem",
+    "AsyncTimerSet",
+    "Database",
+    "OwnedItem",
+    "TimerSet",
+]

@@ -23,10 +23,13 @@ from uring.client.locks.lock import Lock
 from uring.client.values import Data
 from uring.integrations.health_port import LOOPBACK
 from uring.integrations.sql.fence_table import KEEP_DAYS
+from uring.integrations.sql.item_service import AssignmentOptions
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
+from uring.integrations.sqlalchemy.asyncio_items import AsyncAssignmentSet, AsyncOwnedItem
 from uring.integrations.sqlalchemy.backend import AsyncSessionBackend
 from uring.integrations.sqlalchemy.core import Core
+from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import STORED, Jobs
 from uring.integrations.sqlalchemy.worker import Worker
 
@@ -67,7 +70,8 @@ class AsyncDatabase:
             raise TypeError("AsyncDatabase needs uring.client.asyncio.Client; or use Database")
         self._core = Core(AsyncSessionBackend, client, sessions, metadata, prefix, keep_days)
         self._jobs = Jobs(self._core)
-        self._worker = Worker(self._jobs)
+        self._items = Items(self._core, AsyncOwnedItem)
+        self._worker = Worker(self._jobs, self._items)
 
     def timers(
         self,
@@ -90,6 +94,24 @@ class AsyncDatabase:
             core.client.timers, core.prefixed(name), ttl=ttl, keep=keep, data_type=data_type
         )
         return AsyncTimerSet(self._jobs, make)
+
+    def assignments(
+        self,
+        name: str,
+        *,
+        data_type: type[Data] | None = None,
+        **options: Unpack[AssignmentOptions],
+    ) -> AsyncAssignmentSet[Data]:
+        """Return the :class:`AsyncAssignmentSet` called ``name``, whose items workers divide up.
+
+        This adds the table ``uring_item_outbox`` to your metadata, so call it at import time.
+
+        :param data_type: The type of the items' data, such as a dataclass.
+        :param options: ``count``, ``ttl``, ``weight``, ``zone``, ``silent_for`` and ``on_stuck``,
+            as for :meth:`uring.client.Client.assignments`.
+        """
+        make = self._items.declare(name, data_type=data_type, **options)
+        return AsyncAssignmentSet(self._items, make)
 
     @overload
     def schedule(
@@ -163,12 +185,12 @@ class AsyncDatabase:
         await greenlet_spawn(block.close)
 
     async def backlog(self) -> Backlog:
-        """Report the committed timer changes that have not reached the cluster yet.
+        """Report the committed changes of timers and items that have not reached the cluster yet.
 
         Returns a named tuple with the number of pending changes as ``size``, and the age of the
         oldest one in seconds as ``age``.
         """
-        return await greenlet_spawn(self._core.outbox.backlog)
+        return await greenlet_spawn(self._core.backlog)
 
     async def health(self) -> Health:
         """Check the client, the database and the age of the outbox, for a readiness probe.
@@ -179,9 +201,9 @@ class AsyncDatabase:
         return await greenlet_spawn(self._core.health)
 
     async def run(self, *, health_port: int | None = None, health_host: str = LOOPBACK) -> None:
-        """Run the registered jobs until SIGTERM or :meth:`stop`.
+        """Run the registered jobs and the handlers of items until SIGTERM or :meth:`stop`.
 
-        The worker also sends any leftover timer changes from the outbox table to the cluster.
+        The worker also sends any leftover changes from the outbox tables to the cluster.
 
         :param health_port: A port on which to answer ``GET /readyz`` with :meth:`health`.  There,
             ``GET /livez`` fails only if the worker's event loop is blocked.
@@ -223,11 +245,11 @@ class AsyncDatabase:
         return await greenlet_spawn(self._jobs.run_job, function, timer, data, due, concurrency_key)
 
     async def apply_timer_changes(self) -> None:
-        """Send the timer changes in the outbox table to the cluster now.
+        """Send the changes of timers and items in the outbox tables to the cluster now.
 
         Use this in tests whose transaction is never committed.
         """
-        await greenlet_spawn(self._core.outbox.flush_all)
+        await greenlet_spawn(self._core.flush_outboxes)
 
 
 class AsyncTimerSet(Generic[Data]):

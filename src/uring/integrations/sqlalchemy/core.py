@@ -19,13 +19,14 @@ from uring.client.jobs.timers.records import Replace
 from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.health import database_problems
-from uring.integrations.sql.outbox import Outbox, sets_by_digest
-from uring.integrations.sql.outbox_table import Row
+from uring.integrations.sql.item_backend import ITEM_OUTBOX, ItemBackend, for_items, item_set_name
+from uring.integrations.sql.outbox import Outbox, sets_by_digest, total_backlog
+from uring.integrations.sql.outbox_table import Backlog, Row
 from uring.integrations.sql.table_access import Access, database_identity, table_access
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
-from uring.integrations.sqlalchemy.tables import add_tables
+from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
 
 
 class Core:
@@ -54,9 +55,25 @@ class Core:
         self.client = client
         self.backend = kind(context, sessions, metadata.schema, prefix, keep_days)
         self.outbox = Outbox(self.backend)
+        self.item_outbox = Outbox(ItemBackend(self.backend))
+        self.outboxes = [self.outbox]
+        """Those that the program uses."""
+        self._metadata = metadata
         self._checked_pools: WeakKeyDictionary[Pool, None] = WeakKeyDictionary()
         self._health_calls = self.backend.bounded_calls()
         add_tables(metadata)
+
+    def use_items(self) -> None:
+        """Add the table for items, which other programs do not need."""
+        add_outbox(self._metadata, ITEM_OUTBOX)
+        self.outboxes = [self.outbox, self.item_outbox]
+
+    def backlog(self) -> Backlog:
+        return total_backlog(self.outboxes)
+
+    def flush_outboxes(self) -> None:
+        for each in self.outboxes:
+            each.flush_all()
 
     def prefixed(self, name: str) -> str:
         # The client must refuse an invalid name with or without a prefix.
@@ -73,41 +90,49 @@ class Core:
 
     def set(self, timers: Any, session: Any, name: str, options: Mapping[str, Any]) -> None:
         rows = rows_to_set(timers, name, options)
-        self._change(timers.name, session, rows, partial(timers.set, name, **options))
+        self.change(timers.name, session, rows, partial(timers.set, name, **options))
 
     def set_many(
         self, timers: Any, session: Any, given: Mapping[str, Any], replace: Replace
     ) -> None:
         rows = rows_to_set_many(timers, given, replace)
-        self._change(timers.name, session, rows, partial(timers.set_many, given, replace=replace))
+        self.change(timers.name, session, rows, partial(timers.set_many, given, replace=replace))
 
     def cancel(self, timers: Any, session: Any, name: str) -> None:
         rows = rows_to_cancel(timers, name)
-        self._change(timers.name, session, rows, partial(timers.cancel, name))
+        self.change(timers.name, session, rows, partial(timers.cancel, name))
 
     def health(self) -> Health:
-        problems = database_problems(self.backend, self._health_calls.call)
+        problems = database_problems(self.backend, self.outboxes, self._health_calls.call)
         return Health([*self.client.health().problems, *problems])
 
     def check_tables(self) -> None:
         with self.backend.connect() as connection:
-            for table in connection.fence_table, connection.outbox_table:
+            tables = [connection.fence_table, connection.outbox_table]
+            if self.item_outbox in self.outboxes:
+                tables.append(for_items(connection).outbox_table)
+            for table in tables:
                 # A read-only database is usually in a failover, which the worker outlasts.
                 if table_access(connection, table) in (Access.MISSING, Access.FORBIDDEN):
                     raise _missing(table)
 
-    def _change(
-        self, timers: str, session: Any, rows: Sequence[Row], directly: Callable[[], Any]
+    def change(
+        self, set_name: str, session: Any, rows: Sequence[Row], directly: Callable[[], Any]
     ) -> None:
+        """Write ``rows`` in ``session``, or call ``directly()`` if that is None."""
+        is_of_items = item_set_name(set_name) is not None
+        outbox = self.item_outbox if is_of_items else self.outbox
         if session is None:
-            self.outbox.supersede(timers, rows, self.outbox.access())
+            outbox.supersede(set_name, rows, outbox.access())
             self.backend.wait(directly())
             return
         session = self.backend.unwrap(session)
         connection = self._outbox_connection(session)
-        if not self.outbox.add(connection, rows):
+        if is_of_items:
+            for_items(connection)
+        if not outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
-        hook = CommitHooks.add(session, self, _RelayHook(self.outbox))
+        hook = CommitHooks.add(session, outbox, _RelayHook(outbox))
         hook.sets.update(sets_by_digest(rows))
 
     def _outbox_connection(self, session: Any) -> SessionConnection:
@@ -125,7 +150,7 @@ class Core:
             if database_identity(connection) != expected:
                 raise InvalidRequestError(
                     "the session uses another database than the session factory, so no worker "
-                    "would find the timer; create a Database for each database"
+                    "would find the change; create a Database for each database"
                 )
             self._checked_pools[pool] = None
         return connection

@@ -21,8 +21,7 @@ FENCE, OUTBOX = "uring_fence", "uring_outbox"
 
 def add_tables(metadata: MetaData) -> None:
     """Add uring's tables to ``metadata``, unless they were already added or reflected."""
-    existing = {each.name for each in metadata.tables.values() if each.schema == metadata.schema}
-    if FENCE not in existing:
+    if not _has_table(metadata, FENCE):
         Table(
             FENCE,
             metadata,
@@ -36,21 +35,30 @@ def add_tables(metadata: MetaData) -> None:
             UniqueConstraint("digest", "run", name="uring_fence_unique"),
             Index("uring_fence_age", "kind", "used"),
         )
-    if OUTBOX not in existing:
-        Table(
-            OUTBOX,
-            metadata,
-            Column("digest", String(64), primary_key=True),
-            Column("change_id", String(32), nullable=False),
-            Column("prefix", Text, nullable=False),
-            Column("timers", Text, nullable=False),
-            Column("name", Text, nullable=False),
-            Column("record", Text),
-            Column("replaces", Boolean, nullable=False),
-            Column("keep", BigInteger),
-            Column("called", BigInteger, nullable=False),
-            Column("committed", BigInteger),
-            Column("created", BigInteger, nullable=False),
-            Column("claimed_until", BigInteger, nullable=False),
-            Index("uring_outbox_claim", "claimed_until"),
-        )
+    add_outbox(metadata, OUTBOX)
+
+
+def add_outbox(metadata: MetaData, name: str) -> None:
+    if _has_table(metadata, name):
+        return
+    Table(
+        name,
+        metadata,
+        Column("digest", String(64), primary_key=True),
+        Column("change_id", String(32), nullable=False),
+        Column("prefix", Text, nullable=False),
+        Column("timers", Text, nullable=False),
+        Column("name", Text, nullable=False),
+        Column("record", Text),
+        Column("replaces", Boolean, nullable=False),
+        Column("keep", BigInteger),
+        Column("called", BigInteger, nullable=False),
+        Column("committed", BigInteger),
+        Column("created", BigInteger, nullable=False),
+        Column("claimed_until", BigInteger, nullable=False),
+        Index(f"{name}_claim", "claimed_until"),
+    )
+
+
+def _has_table(metadata: MetaData, name: str) -> bool:
+    return any(it.name == name and it.schema == metadata.schema for it in metadata.tables.values())

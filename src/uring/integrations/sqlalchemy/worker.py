@@ -1,4 +1,4 @@
-"""Runs the jobs of a ``Database``, and relays its outbox."""
+"""Runs the jobs of a ``Database``, serves its items, and relays its outboxes."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ from uring.client.jobs.lifecycle import Service, Waiter
 from uring.integrations.health_port import serving_probes
 from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.database_errors import is_outage
+from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import Jobs
 from uring.runtime.base import Condition
 
 
 class Worker:
-    def __init__(self, jobs: Jobs) -> None:
-        self._jobs, self._backend, self._outbox = jobs, jobs.core.backend, jobs.core.outbox
+    def __init__(self, jobs: Jobs, items: Items) -> None:
+        self._jobs = jobs
+        self._items = items
+        self._backend = jobs.core.backend
         self._runtime = self._backend.context.runtime
         self._services: list[Service] = []
         self._changed = Condition(self._runtime)
@@ -35,7 +38,10 @@ class Worker:
             self._check_tables()
             for job in self._jobs.declared.values():
                 self._services.append(core_of(self._jobs.start(job)))
-            self._backend.wait(self._outbox.start_relay())
+            for handler in self._items.handlers.values():
+                self._services.append(self._items.start(handler))
+            for outbox in self._jobs.core.outboxes:
+                self._backend.wait(outbox.start_relay())
         except BaseException:
             self.finish()
             raise
@@ -77,6 +83,7 @@ class Worker:
             await self._changed.until(lambda: self._services or self._is_stopping)
         finally:
             try:
-                await self._outbox.stop_relay()
+                for outbox in self._jobs.core.outboxes:
+                    await outbox.stop_relay()
             finally:
                 self._services, self._is_running, self._is_stopping = [], False, False

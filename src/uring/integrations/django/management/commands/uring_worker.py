@@ -13,13 +13,16 @@ from django.db import OperationalError, connections
 
 from uring.client.sync import Schedule, Timers
 from uring.errors import UringError
+from uring.integrations.django.assignment_sets import item_handlers
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client, context
-from uring.integrations.django.models import Fence
-from uring.integrations.django.outbox import start_relay
+from uring.integrations.django.models import Fence, ItemOutbox
+from uring.integrations.django.outbox import outbox_databases, start_relay
 from uring.integrations.django.registry import add_job_hooks, jobs
 from uring.integrations.health_port import LOOPBACK, serving_probes
+from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.database_errors import is_outage
+from uring.integrations.sql.item_service import ItemService
 
 INTERRUPTED = 130
 """The conventional exit code for a process stopped by Ctrl-C."""
@@ -28,8 +31,8 @@ _LOOK_SECONDS = 1.0
 
 class Command(BaseCommand):
     help = (
-        "Runs the schedules and the handlers of timers that the modules jobs.py declare, and "
-        "relays the outbox. On SIGTERM, it finishes the running jobs and exits."
+        "Runs the schedules and the handlers of timers and items that the modules jobs.py "
+        "declare, and relays the outbox. On SIGTERM, it finishes the running jobs and exits."
     )
 
     def add_arguments(self, parser: CommandParser) -> None:
@@ -48,10 +51,10 @@ class Command(BaseCommand):
         )
 
     def handle(self, *arguments: Any, **options: Any) -> None:
-        if not jobs:
+        if not jobs and not item_handlers:
             raise CommandError(
-                "there are no jobs; declare them with @schedule or @timers(...).handler in the "
-                "jobs.py module of an app in INSTALLED_APPS"
+                "there are no jobs; declare them with @schedule, @timers(...).handler or "
+                "@assignments(...).handler in the jobs.py module of an app in INSTALLED_APPS"
             )
         try:
             with _health_port(options["health_host"], options["health_port"]):
@@ -66,7 +69,13 @@ class Command(BaseCommand):
 
     def _check_tables(self) -> None:
         """Report a missing migration now, but outlast a database that is still starting."""
-        for using in sorted({job.using for job in jobs if job.atomic}):
+        needed = {(job.using, Fence._meta.db_table) for job in jobs if job.atomic}
+        needed |= {
+            (each.using, ItemOutbox._meta.db_table)
+            for each in item_handlers
+            if each.using in outbox_databases(None)
+        }
+        for using, table in sorted(needed):
             try:
                 tables = connections[using].introspection.table_names()
             except OperationalError as error:
@@ -76,14 +85,14 @@ class Command(BaseCommand):
                 continue
             finally:
                 connections[using].close()
-            if Fence._meta.db_table not in tables:
+            if table not in tables:
                 raise CommandError(
-                    f"the database {using!r} has no table {Fence._meta.db_table}; "
+                    f"the database {using!r} has no table {table}; "
                     f"run manage.py migrate --database {using}"
                 )
 
     def _run(self, verbosity: int, report_health: Callable[[], None]) -> None:
-        started: list[Schedule | Timers] = []
+        started: list[Schedule | Timers | ItemService] = []
         is_stopping = Event()
 
         def stop() -> None:
@@ -95,7 +104,7 @@ class Command(BaseCommand):
             while not is_stopping.wait(_LOOK_SECONDS):
                 report_health()
                 # Otherwise the other jobs would continue, and a supervisor would notice nothing.
-                if not all(each._core._is_running for each in started):
+                if not all(core_of(each)._is_running for each in started):
                     stop()
 
         # The first job may be running before run_schedules() handles the signal.
@@ -104,6 +113,10 @@ class Command(BaseCommand):
                 started.append(job.start(job.work))
                 if verbosity:
                     self.stdout.write(f"Running {job.title}")
+            for handler in item_handlers:
+                started.append(handler.start())
+                if verbosity:
+                    self.stdout.write(f"Running {handler.title}")
             self.stdout.flush()
             start_relay()
             if is_stopping.is_set():

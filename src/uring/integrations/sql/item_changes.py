@@ -1,0 +1,129 @@
+"""Builds the outbox rows for ``add`` and ``remove``, and applies such rows to the cluster.
+
+A row describes an item as a timer whose data is the item's stored value, so that rows are merged,
+ordered and receipted by the same code.  The timer's other fields mean nothing.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from uring.client.assignments.assignments import check_item_name, encode_item
+from uring.client.jobs.batching import CHARACTERS_MAX
+from uring.client.jobs.timers.changes import OPERATIONS_MAX, Changed, TimerChange
+from uring.client.key_calls import KeyCalls
+from uring.client.results import Item
+from uring.client.transactions import compare, delete_op, get_op, holds, put_op
+from uring.integrations.sql.backend import core_of, quoted
+from uring.integrations.sql.item_backend import outbox_name
+from uring.integrations.sql.outbox_table import Row, timer_digest
+from uring.recipes.assignments import Keys
+from uring.recipes.due_times import Timetable
+from uring.recipes.timers import Record
+
+_NO_TIMETABLE = Timetable(None, None, "UTC")
+_BATCH_ITEMS = OPERATIONS_MAX // 3
+"""A change has up to three operations, and as many comparisons."""
+
+
+def rows_to_add(assignments: Any, name: str, data: Any) -> list[Row]:
+    """``assignments`` is an Assignments object from the blocking or asyncio client."""
+    core = core_of(assignments)
+    return [_row(core, name, encode_item(core._data_type.to_json(data)))]
+
+
+def rows_to_remove(assignments: Any, name: str) -> list[Row]:
+    return [_row(core_of(assignments), name, None)]
+
+
+def _row(core: Any, name: str, value: str | None) -> Row:
+    runtime = core._context.runtime
+    change_id = runtime.random_bytes(16).hex()
+    now = int(runtime.wall_time() * 1000)
+    record = None
+    if value is not None:
+        record = Record(change_id, now, now, _NO_TIMETABLE, data=msgspec.Raw(value)).encode()
+    return Row(
+        digest=timer_digest(outbox_name(core.name), check_item_name(name)),
+        change_id=change_id,
+        timers=quoted(outbox_name(core.name)),
+        name=quoted(name),
+        record=record,
+        replaces=True,
+        keep=None,
+        called=now,
+        committed=now,
+    )
+
+
+async def change_items(
+    calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]
+) -> list[Changed]:
+    """Apply changes to distinct items, each only if its conditions hold."""
+    results: dict[str, Changed] = {}
+    queue = deque(changes)
+    while queue:
+        results |= await _apply(calls, keys, _take_batch(queue))
+    return [results[each.name] for each in changes]
+
+
+def _take_batch(queue: deque[TimerChange]) -> list[TimerChange]:
+    batch: list[TimerChange] = []
+    characters = 0
+    while queue and len(batch) < _BATCH_ITEMS:
+        change = queue[0]
+        characters += len(_value(change) or "") + 5 * len(change.name.encode())
+        characters += len(str((change.conditions, change.also)))
+        if batch and characters > CHARACTERS_MAX:
+            break
+        batch.append(queue.popleft())
+    return batch
+
+
+async def _apply(calls: KeyCalls, keys: Keys, batch: Sequence[TimerChange]) -> dict[str, Changed]:
+    """The first try assumes that the added items are new.  If it fails, it reads the keys."""
+    tries = calls._tries(f"the item {batch[0].name!r}")
+    results = {each.name: Changed(False, False, None, None) for each in batch}
+    found: dict[str, Item] = {}
+    while batch:
+        comparisons = [it for each in batch for it in _comparisons(keys, each, found)]
+        writes = [it for each in batch for it in _writes(keys, each, found)]
+        reads = [get_op(key) for key in dict.fromkeys(each["key"] for each in comparisons)]
+        done = await next(tries).txn(comparisons, writes, reads)
+        if done.succeeded:
+            applied = Changed(True, False, None, None, done.revision)
+            return results | {each.name: applied for each in batch}
+        found = {item.key: item for item in done.results if item is not None}
+        batch = [
+            each for each in batch if all(holds(it, found.get(it["key"])) for it in each.conditions)
+        ]
+    return results
+
+
+def _comparisons(
+    keys: Keys, change: TimerChange, found: Mapping[str, Item]
+) -> list[dict[str, Any]]:
+    if change.is_cancellation:
+        return [*change.conditions]
+    key = keys.item(change.name)
+    return [
+        *change.conditions,
+        compare(key, "revision", found[key].revision if key in found else 0),
+    ]
+
+
+def _writes(keys: Keys, change: TimerChange, found: Mapping[str, Item]) -> list[dict[str, Any]]:
+    key = keys.item(change.name)
+    value = _value(change)
+    if key in found and found[key].value == value:  # a write would restart the item's work
+        return [*change.also]
+    write = delete_op(key) if value is None else put_op(key, value)
+    return [write, delete_op(keys.error(change.name)), *change.also]
+
+
+def _value(change: TimerChange) -> str | None:
+    return None if change.record is None else bytes(change.record.data).decode()

@@ -1,0 +1,102 @@
+"""What the handler of a set of items receives, and the transactions that it can open."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any, Generic, cast
+
+from attrs import define, frozen
+
+from uring.client.values import Data
+from uring.integrations.sql.atomic_jobs import ROW_SECONDS
+from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.fence_table import Fences, require_held
+from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+
+
+class BaseOwnedItem(Generic[Data]):
+    """Wraps an Assignment of the blocking or asyncio client, or a :class:`LocalItem`."""
+
+    def __init__(self, item: Any) -> None:
+        self._item = item
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__}: {self._item.title}>"
+
+    @property
+    def name(self) -> str:
+        """The name of the item."""
+        return cast("str", self._item.name)
+
+    @property
+    def data(self) -> Data:
+        """The data with which the item was added."""
+        return cast("Data", self._item.data)
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which increases whenever the item is moved, changed or added again."""
+        return cast("int", self._item.token)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether this worker still owns the item."""
+        return cast("bool", self._item.is_held)
+
+
+@define
+class LocalItem:
+    """An item for a test.  It is lost at the first wait, so a handler's loop runs once."""
+
+    name: str
+    data: Any
+    token: int = 0
+    is_held: bool = True
+
+    @property
+    def title(self) -> str:
+        return f"item {self.name!r}"
+
+    def wait_lost(self, timeout: float | None = None) -> bool:
+        self.is_held = False
+        return True
+
+
+@contextmanager
+def fenced_transaction(backend: Backend, connection: Connection, item: Any) -> Iterator[None]:
+    """Run the block atomically, or raise LockLost if a later owner of ``item`` has committed.
+
+    The item's row in the fence table stays locked, so the next owner waits for this transaction.
+    """
+    if isinstance(item, LocalItem):
+        with connection.atomic():
+            yield
+        return
+    check = partial(Fences(backend, connection).check_token, _Holder(item))
+    while True:
+        require_held(item)
+        with ExitStack() as block:
+            try:
+                block.enter_context(atomic_with_row(backend, connection, ROW_SECONDS, check))
+            except RowBusy:
+                backend.log.warning("%s is waiting for another transaction", item.title)
+                continue
+            yield
+            require_held(item)
+            return
+
+
+@frozen
+class _Holder:
+    """An item under the name of its key, because other sets and locks may use its own name."""
+
+    item: Any
+
+    @property
+    def name(self) -> str:
+        return cast("str", self.item.key)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.item, name)

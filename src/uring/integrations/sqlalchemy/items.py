@@ -1,0 +1,129 @@
+"""The blocking implementation of the sets of items of ``Database`` and ``AsyncDatabase``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from attrs import define, field, frozen
+from sqlalchemy import event
+from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.orm import Session
+
+from uring.errors import NotFound
+from uring.integrations.sql.backend import core_of
+from uring.integrations.sql.item_backend import outbox_name
+from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
+from uring.integrations.sql.item_service import (
+    ItemHandlerOptions,
+    ItemService,
+    check_item_handler,
+)
+from uring.integrations.sql.owned_items import LocalItem, fenced_transaction
+from uring.integrations.sqlalchemy.backend import SessionConnection
+from uring.integrations.sqlalchemy.core import Core
+from uring.integrations.sqlalchemy.jobs import STORED
+from uring.integrations.sqlalchemy.scopes import as_scoped_session, removing_scoped_session
+
+
+@frozen
+class Handler:
+    function: Callable[[Any], Any]
+    make_assignments: Callable[[], Any]
+    options: ItemHandlerOptions
+
+
+@define
+class Items:
+    core: Core
+    present: Callable[[Any, Items], Any]
+    """Returns the argument for a handler."""
+    handlers: dict[str, Handler] = field(factory=dict, init=False)
+
+    def declare(self, name: str, **options: Any) -> Callable[[], Any]:
+        """Return a function that creates the client's object for the set."""
+        core = self.core
+        make = partial(core.client.assignments, core.prefixed(name), **options)
+        make()
+        core.use_items()
+        return make
+
+    def add(self, assignments: Any, session: Any, name: str, data: Any) -> None:
+        rows = rows_to_add(assignments, name, data)
+        directly = partial(assignments.add, name, data)
+        self.core.change(outbox_name(assignments.name), session, rows, directly)
+
+    def remove(self, assignments: Any, session: Any, name: str) -> None:
+        rows = rows_to_remove(assignments, name)
+        directly = partial(assignments.remove, name)
+        self.core.change(outbox_name(assignments.name), session, rows, directly)
+
+    def handler(
+        self, make_assignments: Callable[[], Any], function: Any, options: ItemHandlerOptions
+    ) -> Any:
+        """Register ``function``, or return a decorator if it is None."""
+        if function is None:
+            return partial(self.handler, make_assignments, options=options)
+        self.core.backend.check_job(function)
+        check_item_handler(function, options)
+        name = make_assignments().name
+        if name in self.handlers:
+            raise ValueError(f"the handler of the items {name!r} is declared twice")
+        self.handlers[name] = Handler(function, make_assignments, options)
+        return function
+
+    def start(self, handler: Handler) -> ItemService:
+        backend = self.core.backend
+        service = ItemService(backend, handler.make_assignments)
+        backend.wait(service.start(backend.as_job(partial(self._call, handler)), handler.options))
+        return service
+
+    def run_locally(self, assignments: Any, name: str, data: Any) -> Any:
+        handler = self.handlers.get(assignments.name)
+        if handler is None:
+            raise ValueError(f"the items {assignments.name!r} have no handler")
+        if data is not STORED:
+            data_type = core_of(assignments)._data_type
+            data = data_type.from_json(data_type.to_json(data))
+            return self._call(handler, LocalItem(name, data))
+        self.core.item_outbox.flush([row.digest for row in rows_to_remove(assignments, name)])
+        found = self.core.backend.wait(assignments.get(name))
+        if found is None:
+            raise NotFound(f"the item {name!r} does not exist; commit it first, or pass data=")
+        return self._call(handler, LocalItem(name, found.data))
+
+    def _call(self, handler: Handler, item: Any) -> Any:
+        backend = self.core.backend
+        with backend.flask.context(), removing_scoped_session(backend.given_sessions, backend.wait):
+            return backend.finish_job(handler.function(self.present(item, self)))
+
+    @contextmanager
+    def transaction(self, item: Any) -> Iterator[Any]:
+        backend = self.core.backend
+        with backend.flask.context(), backend.unwrap(given := backend.new_session()) as session:
+            connection = SessionConnection(session, backend.schema, is_of_job=True)
+            with fenced_transaction(backend, connection, item):
+                fenced = session.get_transaction()
+                event.listen(session, "before_commit", _refuse_commit)
+                try:
+                    with as_scoped_session(backend.given_sessions, given, session):
+                        yield given
+                finally:
+                    event.remove(session, "before_commit", _refuse_commit)
+                if session.get_transaction() is not fenced:
+                    raise InvalidRequestError(
+                        "the block has rolled back the item's transaction, so nothing is "
+                        "committed; to recover from a database error, use session.begin_nested()"
+                    )
+                session.flush()
+
+
+def _refuse_commit(session: Session) -> None:
+    """After a commit, the rest of the block would not be fenced."""
+    if not session.in_nested_transaction():
+        raise InvalidRequestError(
+            "do not commit the session of an item's transaction, which is committed at the end of "
+            "the block; use session.flush(), or open another transaction after the block"
+        )
