@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import TypedDict
+from typing import TypedDict, get_args
 from uuid import UUID
 
 import attrs
@@ -11,6 +11,8 @@ import msgspec
 import pydantic
 from twisted.trial.unittest import SynchronousTestCase
 
+import uring.client.asyncio
+import uring.client.sync
 from uring.client.data_types import DataType
 from uring.client.transport import json_text
 
@@ -43,6 +45,14 @@ class ModelHook(pydantic.BaseModel):
 
 
 KINDS = (Hook, AttrsHook, StructHook, DictHook, ModelHook)
+
+
+class AnnotationTests(SynchronousTestCase):
+    def test_generic_classes_take_a_type_at_run_time(self):
+        names = ("Assignment", "AssignmentInfo", "Assignments", "Timer", "TimerRun", "Timers")
+        for module in (uring.client, uring.client.asyncio, uring.client.sync):
+            for name in names:
+                self.assertEqual(get_args(getattr(module, name)[Hook]), (Hook,))
 
 
 class ConversionTests(SynchronousTestCase):

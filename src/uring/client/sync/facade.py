@@ -37,6 +37,7 @@ class Facade:
     _loop: SelectorLoop | None = None
 
     def __init_subclass__(cls, core: str = "") -> None:
+        super().__init_subclass__()  # Generic needs this to accept TimerRun[T]
         if core:
             Facade._classes[core] = cls
 
