@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 try:
     from opentelemetry import propagate, trace
-    from opentelemetry.context import Context, attach, detach
+    from opentelemetry.context import Context, attach, detach, set_value
 except ImportError as error:
     raise ImportError(
         "uring's OpenTelemetry integration needs opentelemetry-api; install the extra "
@@ -73,7 +73,9 @@ class _Tracer:
     def without_root_spans(self) -> AbstractContextManager[object]:
         if trace.get_current_span().is_recording():
             return nullcontext()
-        return trace.use_span(_UNSAMPLED)
+        # Instrumentation libraries look for this key, whatever the sampler is.
+        suppressed = set_value("suppress_instrumentation", True)
+        return _attached(trace.set_span_in_context(_UNSAMPLED, suppressed))
 
 
 class _Span:
@@ -84,13 +86,8 @@ class _Span:
         self._context = trace.set_span_in_context(span, parent)
         self._provider = provider
 
-    @contextmanager
-    def activated(self) -> Iterator[None]:
-        token = attach(self._context)
-        try:
-            yield
-        finally:
-            detach(token)
+    def activated(self) -> AbstractContextManager[None]:
+        return _attached(self._context)
 
     quiet = activated
 
@@ -106,3 +103,12 @@ class _Span:
         provider = self._provider or trace.get_tracer_provider()
         if hasattr(provider, "force_flush"):  # only the SDK's provider has it
             provider.force_flush(FLUSH_MS)
+
+
+@contextmanager
+def _attached(context: Context) -> Iterator[None]:
+    token = attach(context)
+    try:
+        yield
+    finally:
+        detach(token)

@@ -7,6 +7,7 @@ import time
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 try:
@@ -96,6 +97,8 @@ class _Span:
         self._current = current
         self._attempt = attempt
         self._monitor: _Monitor | None = None
+        self._captured: list[BaseException] = []
+        isolation.add_event_processor(partial(_note_exception, self._captured))
         isolation.clear_breadcrumbs()
         isolation.set_tags(attempt.attributes)
         isolation.span = None
@@ -135,6 +138,10 @@ class _Span:
             yield
 
     def report(self, error: BaseException) -> None:
+        if any(each is error for each in self._captured):
+            return
+        # Sentry drops an exception object that it has seen before, even in another attempt.
+        vars(error).pop("_handled_by_sentry", None)
         with self.activated():
             event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
             sentry_sdk.capture_event(event, hint=hint)
@@ -150,6 +157,12 @@ class _Span:
     def flush(self) -> None:
         with self.activated():
             sentry_sdk.flush(FLUSH_SECONDS)
+
+
+def _note_exception(captured: list[BaseException], event: Event, hint: Hint) -> Event:
+    if exc_info := hint.get("exc_info"):
+        captured.append(exc_info[1])
+    return event
 
 
 def _drop_log_event(event: Event, hint: Hint) -> Event | None:

@@ -4,6 +4,7 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from unittest import mock
 
 import sentry_sdk
 from opentelemetry import baggage, context, trace
@@ -139,6 +140,23 @@ class BlockingTests(SynchronousTestCase):
         self.run_all()
         found = self.sdks.errors(), self.sdks.sentry_spans("hooks"), self.sdks.otel_spans("hooks")
         self.assertEqual([len(each) for each in found], [1, 1, 1])
+
+    def test_shared_exception_is_an_event_in_each_attempt(self):
+        self.timers.set("a", after=0)
+        self.run_all(mock.Mock(side_effect=OSError()), retries=2, backoff=(0, 0))
+        self.assertEqual(len(self.sdks.errors()), 3)
+
+    def test_error_that_the_job_has_reported_is_not_reported_again(self):
+        def job(run):
+            try:
+                raise OSError
+            except OSError:
+                sentry_sdk.capture_exception()
+                raise
+
+        self.timers.set("a", after=0)
+        self.run_all(job)
+        self.assertEqual(len(self.sdks.errors()), 1)
 
     def test_failing_hook_and_unfit_data_are_one_event_each(self):
         @self.client.around_jobs
