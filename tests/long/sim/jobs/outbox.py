@@ -89,6 +89,9 @@ class OutboxWorkload(TimerWorkload):
         random = process.random
         with self.backend(process).connect() as connection, connection.atomic():
             name = random.choice(self.names)
+            if random.random() < 0.15:  # restart a recurring timer
+                self._write(process, connection, name, cancels=True)
+                self._write(process, connection, name, cancels=False, recurs=True)
             for _ in range(random.choice((1, 1, 2, 4))):
                 name = random.choice((name, random.choice(self.names)))
                 with suppress(Rollback), connection.atomic():
@@ -103,14 +106,14 @@ class OutboxWorkload(TimerWorkload):
             self.count("rollbacks")
             raise Rollback
 
-    def _write(self, process, connection, name, cancels=None):
+    def _write(self, process, connection, name, cancels=None, recurs=False):
         timers = self.timers(process)
         if process.random.random() < 0.25 if cancels is None else cancels:
             process.note(f"cancels {name}")
             call = self.model.new_call(name, None)
             rows = rows_to_cancel(timers, name)
         else:
-            call, arguments = self.new_set(process, name)
+            call, arguments = self.new_set(process, name, recurs)
             rows = rows_to_set(timers, name, arguments)
         outbox = Outbox(self.backend(process))
         outbox.add(connection, rows)

@@ -70,11 +70,11 @@ class TimerWorkload(Workload):
         self.count(action)
         await getattr(self, f"_{action}")(process, process.random.choice(self.names))
 
-    def new_set(self, process, name):
+    def new_set(self, process, name, recurs=False):
         """Return a call of ``set``, and its arguments."""
         random = process.random
         replace = random.choice(MODES)
-        if random.random() < 0.25:
+        if recurs or random.random() < 0.25:
             when = {"every": random.choice((1, 1, 2)), "missed": random.choice(("all", "last"))}
             call = self.model.new_call(name, replace, **when)
         else:
