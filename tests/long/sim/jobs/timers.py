@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -189,4 +190,6 @@ class TimerWorkload(Workload):
         )
 
     def is_permanent(self, key):
+        if key.startswith("rate-limits/"):  # the lease of a very slow limit outlasts the run
+            return json.loads(self.world.values[key])["interval"] >= 100
         return key == f"{PREFIX}options"
