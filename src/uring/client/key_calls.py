@@ -127,7 +127,7 @@ class KeyCalls:
         """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.
 
         With ``check=None``, the key is set only if it does not exist.  Returns a :class:`Swap`,
-        whose ``stored`` attribute says whether the value was written.
+        which is true only if the value was written.
         """
         from uring.client.results import Swap
 
@@ -204,7 +204,7 @@ class KeyCalls:
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run an atomic transaction, and return a :class:`TxnResult`.
+        """Run an atomic transaction, and return a :class:`TxnResult`, which is false if it failed.
 
         :param compare: The conditions to check, each built with :func:`compare`.
         :param then: The operations to run if every condition is met, each built with

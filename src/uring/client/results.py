@@ -56,6 +56,8 @@ def cursor_after(key: str) -> str:
 class Swap:
     """The result of a compare-and-swap, returned by :meth:`uring.client.Client.cas`.
 
+    The result is true only if the value was stored, so you can write ``if client.cas(...)``.
+
     :ivar stored: Whether the comparison succeeded and the new value was stored.
     :ivar current: If the comparison failed, the key's actual value, or None if the key is missing.
     """
@@ -63,10 +65,13 @@ class Swap:
     stored: bool
     current: Value | None = None
 
+    def __bool__(self) -> bool:
+        return self.stored
+
 
 @frozen
 class TxnResult:
-    """The result of a transaction.
+    """The result of a transaction, which is true only if the transaction succeeded.
 
     :ivar succeeded: True if all conditions were met, in which case the ``then`` operations ran.
     :ivar revision: The cluster's revision after the transaction.
@@ -77,6 +82,9 @@ class TxnResult:
     succeeded: bool
     revision: int
     results: tuple[Item | None, ...]
+
+    def __bool__(self) -> bool:
+        return self.succeeded
 
 
 def parse_item(found: Any) -> Item:

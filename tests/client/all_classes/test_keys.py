@@ -35,6 +35,14 @@ class KeyTests:
         self.assertEqual(client.delete("k", revision=newer), "2")
         self.assertEqual(client.cas("k", None, "3"), Swap(True))
 
+    def test_only_a_successful_swap_or_transaction_is_true(self):
+        self.assertTrue(self.client.cas("k", None, "1"))
+        self.assertFalse(self.client.cas("k", None, "2"))
+        with self.client.lock("l") as lock:
+            for each in (self.client, lock):
+                self.assertTrue(each.txn([compare("k", "value", "1")], [get_op("k")]))
+                self.assertFalse(each.txn([compare("k", "value", "2")], [get_op("k")]))
+
     def test_other_names(self):
         revision = self.client.store("k", b"\xff", absent=True)
         self.assertEqual(self.client.look("k").revision, revision)
