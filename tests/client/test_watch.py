@@ -261,9 +261,9 @@ class WatchTests(SynchronousTestCase):
 
     def test_refused(self) -> None:
         """An error that every node would return is raised."""
-        watch = self.watch(channel="snot")
+        watch = self.watch(channel="mring")
         waiting = Deferred.fromCoroutine(watch.__anext__())
-        self.sockets[0].say(rid=1, code=400, error={"detail": "unknown channel"})
+        self.sockets[0].say(rid=1, code=400, error={"detail": "there is no ring on etcd"})
         self.failureResultOf(waiting, BadRequest)
 
     def test_unwelcome(self) -> None:

@@ -158,7 +158,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         If the connection is lost, the watch resumes on another node without missing a change.
 
         :param channel: What to watch: "kv" for keys, "mring" for the ring, or "uring" for changes
-            to the node's role and the cluster's membership.
+            to the node's role and the cluster's membership.  A string with a slash is taken as the
+            ``prefix``, as in ``watch("config/")``.
         :param prefix: Only report keys that start with this prefix.
         :param start: The first revision to report.  By default, the watch starts with the next
             change.  To resume an earlier watch, pass its ``next`` attribute.

@@ -2,13 +2,13 @@
 
 from tests.client.all_classes.base import for_all_classes
 from tests.support.waiting import WAIT_SECONDS
-from uring.client import Snapshot, put_op
+from uring.client import Change, Snapshot, delete_op, put_op
 from uring.client.watches import watch as watching
 from uring.errors import BadRequest
 
 
 def key_of(change):
-    return change.event["Put"]["key"]
+    return change.key
 
 
 @for_all_classes(fallbacks=True)
@@ -52,8 +52,40 @@ class WatchTests:
             self.assertEqual([key_of(next(watch)) for _ in keys], keys)
 
     def test_refused(self):
+        self.patch(watching, "CHANNELS", ["nothing"])
         with self.client.watch("nothing") as watch:
             self.assertRaises(BadRequest, next, watch)
+
+    def test_an_unknown_channel_is_refused_with_advice(self):
+        error = self.assertRaises(BadRequest, self.client.watch, "config")
+        self.assertIn("watch(prefix='config')", str(error))
+        self.assertRaises(BadRequest, self.client.watch, "a/", prefix="b/")
+
+    def test_keys_and_values_are_decoded(self):
+        self.client.put("a/0", b"\xff")
+        with self.client.watch("a/", snapshot=True) as watch:
+            self.assertEqual([(it.key, it.value) for it in next(watch).keys], [("a/0", b"\xff")])
+            self.client.put("b", "outside")
+            self.client.put("a/1", b"\xfe")
+            self.client.cas("a/2", None, "")
+            self.client.txn(then=[put_op("a/\udcff", "x")])
+            self.client.txn(then=[delete_op("a/\udcff")])
+            changes = [watch.read(WAIT_SECONDS) for _ in range(4)]
+        self.assertEqual(
+            [(each.kind, each.key, each.value) for each in changes],
+            [
+                ("put", "a/1", b"\xfe"),
+                ("put", "a/2", ""),
+                ("put", "a/\udcff", "x"),
+                ("delete", "a/\udcff", None),
+            ],
+        )
+
+    def test_events_that_change_no_key_have_no_value(self):
+        conflict = Change("kv", 1, {"CasConflict": {"key": "a/1", "new": "x"}})
+        self.assertEqual((conflict.kind, conflict.key, conflict.value), ("conflict", "a/1", None))
+        added = Change("mring", 1, {"NodeAdded": {"node": "a"}})
+        self.assertEqual((added.kind, added.key, added.value), ("node_added", "", None))
 
     def test_closed_client(self):
         """Closing the client ends a watch that another thread reads."""

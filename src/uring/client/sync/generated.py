@@ -1742,7 +1742,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Compare and swap: set ``key`` to ``store`` if its current value is ``check``.
 
         With ``check=None``, the key is set only if it does not exist.  Returns a :class:`Swap`,
-        whose ``stored`` attribute says whether the value was written.
+        which is true only if the value was written.
         """
         return self._wait(self._core.cas, key, check, store)
 
@@ -1799,7 +1799,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         *,
         repeatable: bool | None = None,
     ) -> TxnResult:
-        """Run an atomic transaction, and return a :class:`TxnResult`.
+        """Run an atomic transaction, and return a :class:`TxnResult`, which is false if it failed.
 
         :param compare: The conditions to check, each built with :func:`compare`.
         :param then: The operations to run if every condition is met, each built with
@@ -1899,7 +1899,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         If the connection is lost, the watch resumes on another node without missing a change.
 
         :param channel: What to watch: "kv" for keys, "mring" for the ring, or "uring" for changes
-            to the node's role and the cluster's membership.
+            to the node's role and the cluster's membership.  A string with a slash is taken as the
+            ``prefix``, as in ``watch("config/")``.
         :param prefix: Only report keys that start with this prefix.
         :param start: The first revision to report.  By default, the watch starts with the next
             change.  To resume an earlier watch, pass its ``next`` attribute.

@@ -6,8 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Self
 
 from uring.client.errors import RETRY_SECONDS
-from uring.client.results import Item, parse_item
-from uring.client.values import from_json, key_from_json
+from uring.client.results import Item
 from uring.client.watches.watch import Change, watch
 from uring.errors import UringError
 from uring.runtime.base import Condition
@@ -101,7 +100,7 @@ class FollowedKeys:
         while True:
             news = await anext(self.watch)
             if isinstance(news, Change):
-                if "CasConflict" in news.event:
+                if news.kind == "conflict":
                     continue
                 self._transaction.append(news)
                 if self.watch.next == news.revision:  # more changes of this revision follow
@@ -110,7 +109,7 @@ class FollowedKeys:
                 return self._keys, [_apply(self._keys, each) for each in changes]
             if news.begins:
                 self._snapshot, self._transaction, self.is_filled = {}, [], False
-            self._snapshot |= {item.key: item for item in map(parse_item, news.items)}
+            self._snapshot |= {item.key: item for item in news.keys}
             if news.ends:
                 changed = dict.fromkeys((*self._keys, *self._snapshot))  # a set has no fixed order
                 self._keys, self.revision, self.is_filled = self._snapshot, news.revision, True
@@ -124,11 +123,10 @@ def _revisions(items: Iterable[Item]) -> dict[str, int]:
 
 def _apply(keys: dict[str, Item], change: Change) -> str:
     """Store a change in ``keys``, and return the name of its key."""
-    ((kind, body),) = change.event.items()
-    key = key_from_json(body["key"])
-    if kind == "Delete":
+    key = change.key
+    if (value := change.value) is None:
         keys.pop(key, None)
-    elif kind in ("Put", "Cas"):
+    else:
         created = keys[key].created if key in keys else change.revision
-        keys[key] = Item(key, from_json(body["new"]), created, change.revision)
+        keys[key] = Item(key, value, created, change.revision)
     return key

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from attrs import define, field, frozen
 
-from uring.client.errors import error_from
+from uring.client.errors import InvalidValue, error_from
+from uring.client.results import Item, parse_item
 from uring.client.transport.requests import Feed
+from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
@@ -16,6 +19,7 @@ from uring.runtime.base import Condition, Task
 if TYPE_CHECKING:
     from uring.client.context import Context
 
+CHANNELS = ("kv", "mring", "uring")
 PROGRESS_SECONDS = 5
 """How often a node reports its revision while nothing changes."""
 ETCD_SILENCE_SECONDS = 3 * PROGRESS_SECONDS
@@ -31,6 +35,7 @@ WAITING_MAX = 1000
 """How many unread changes a watch buffers.  When the buffer is full, the watch pauses until half of
 the changes have been read.
 """
+_KEY_KINDS = {"Put": "put", "Cas": "put", "Delete": "delete", "CasConflict": "conflict"}
 
 
 @frozen
@@ -39,13 +44,37 @@ class Change:
 
     :ivar channel: The channel being watched: "kv", "mring" or "uring".
     :ivar revision: The revision at which the change happened.
-    :ivar event: The event, such as ``{"Put": {"key": "a", "new": "1", ...}}``.  See
-        docs/reference/watches.md for all event types.
+    :ivar event: The event as the node sent it, such as ``{"Put": {"key": "a", "new": "1", ...}}``.
+        See docs/reference/watches.md for all event types.
     """
 
     channel: str
     revision: int
     event: dict[str, Any]
+
+    @property
+    def kind(self) -> str:
+        """What happened: "put", "delete", or "conflict" for a ``cas`` that failed.
+
+        On the other channels, this is the event's name in snake case, such as "node_added".
+        """
+        (name,) = self.event
+        return _KEY_KINDS.get(name) or re.sub(r"\B(?=[A-Z])", "_", name).lower()
+
+    @property
+    def key(self) -> str:
+        """The key, or an empty string if the change is not about a key."""
+        return key_from_json(self._fields["key"]) if self.channel == "kv" else ""
+
+    @property
+    def value(self) -> Value | None:
+        """The new value of a "put", as ``get`` would return it.  For other kinds, this is None."""
+        return from_json(self._fields["new"]) if self.kind == "put" else None
+
+    @property
+    def _fields(self) -> Any:
+        (fields,) = self.event.values()
+        return fields
 
 
 @frozen
@@ -56,7 +85,7 @@ class Snapshot:
     that the watch would report next.  A large snapshot arrives in several parts.
 
     :ivar revision: The revision at which the state was read.
-    :ivar items: The entries in this part, as dictionaries.
+    :ivar items: The entries in this part, as the node sent them.
     :ivar begins: True for the first part.  When you receive it, discard any state that you have
         built up so far.
     :ivar ends: True for the last part.
@@ -66,6 +95,11 @@ class Snapshot:
     items: tuple[dict[str, Any], ...]
     begins: bool
     ends: bool
+
+    @property
+    def keys(self) -> tuple[Item, ...]:
+        """An :class:`Item` for each key in this part.  A snapshot of the ring has none."""
+        return tuple(parse_item(each) for each in self.items if "key" in each)
 
 
 News: TypeAlias = Change | Snapshot
@@ -315,4 +349,13 @@ def watch(
     context: Context, channel: str, prefix: str, start: int | None, snapshot: bool = False
 ) -> Watch:
     """Return a new watch without starting it; see :meth:`uring.client.Client.watch`."""
+    if channel not in CHANNELS:
+        # Without a slash, a prefix cannot be told from a misspelt channel.
+        if prefix or "/" not in channel:
+            raise InvalidValue(
+                f'the channel must be "kv", "mring" or "uring", not {channel!r}; to watch keys, '
+                f"write watch(prefix={prefix or channel!r})"
+            )
+        prefix = channel
+        channel = "kv"
     return Watch(Condition(context.runtime), channel, context, prefix, start, snapshot)
