@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from uring.client.errors import InvalidType
 from uring.client.values import Value, from_json, key_to_json, to_json, value_bytes
@@ -15,14 +15,19 @@ if TYPE_CHECKING:
 _OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}
 
 
-def compare(key: str, target: str, to: Value | int, op: str = "=") -> dict[str, Any]:
+def compare(
+    key: str,
+    target: Literal["value", "revision", "created", "version", "lease"],
+    to: Value | int,
+    op: Literal["=", "!=", "<", ">"] = "=",
+) -> dict[str, Any]:
     """Build a condition for the ``compare`` list of a transaction.
 
     For example, ``compare("a", "created", 0)`` is true if the key "a" does not exist.
 
     :param target: Which property of ``key`` to test: its "value", its "lease", the "revision" of
-        its last change, or the revision at which it was "created".  If the key does not exist, its
-        lease and both revisions are 0.
+        its last change, the revision at which it was "created", or its "version", which counts its
+        writes.  If the key does not exist, all of these numbers are 0.
     :param to: The value to compare the property with.
     :param op: The operator: "=", "!=", "<" or ">".
     """
