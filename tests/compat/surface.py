@@ -22,11 +22,15 @@ from prometheus_client.parser import text_string_to_metric_families
 MODULES = (
     "uring.client",
     "uring.client.asyncio",
+    "uring.client.errors",
     "uring.client.ring",
     "uring.client.sync",
     "uring.errors",
     "uring.integrations.celery",
     "uring.integrations.django",
+    "uring.integrations.django.testing",
+    "uring.integrations.opentelemetry",
+    "uring.integrations.sentry",
     "uring.integrations.sqlalchemy",
     "uring.recover",
     "uring.server.embedded",
@@ -34,6 +38,7 @@ MODULES = (
     "uring.server.process",
     "uring.store.binding",
     "uring.store.leveldb_binding",
+    "uring.testbed.node",
     "uring.testing",
 )
 CONSTRUCTED = ("AsyncDatabase", "Database", "Client", "RingMember", "EmbeddedNode")
@@ -68,6 +73,8 @@ def python_names(modules, manual):
     for module in map(import_module, modules):
         yield f"python {module.__name__}"
         own = [name for name in vars(module) if name in words and _is_own(module, name)]
+        if module.__name__ == "uring.client.errors":  # which also offers those of lower layers
+            own = [name for name, value in vars(module).items() if _is_error(value)]
         for name in getattr(module, "__all__", own):
             value, title = getattr(module, name), f"python {module.__name__}:{name}"
             is_called = inspect.isfunction(value) or name in CONSTRUCTED
@@ -78,6 +85,10 @@ def python_names(modules, manual):
 
 def _is_own(module, name):
     return getattr(vars(module)[name], "__module__", None) == module.__name__
+
+
+def _is_error(value):
+    return inspect.isclass(value) and issubclass(value, Exception)
 
 
 def _attributes(title, cls, words):

@@ -2,6 +2,7 @@
 
 import hashlib
 import inspect
+import re
 import warnings
 from functools import reduce
 from importlib import import_module
@@ -16,11 +17,13 @@ from uring.server.limit_options import AllLimits
 from uring.testing import start_node
 
 RELEASES = sorted(Path(__file__).with_name("releases").glob("*.txt"))
+SUPPLEMENTS = sorted(Path(__file__).with_name("supplements").glob("*.txt"))
+"""Modules that the record of a release has left out, listed later from the code of that release."""
 
 
 def recorded(*kinds):
     """Return the lines of these kinds from all releases."""
-    lines = {line for path in RELEASES for line in path.read_text().splitlines()}
+    lines = {line for path in RELEASES + SUPPLEMENTS for line in path.read_text().splitlines()}
     found = {line for line in lines if line.split()[0] in kinds}
     assert found, kinds
     return found
@@ -94,6 +97,14 @@ class RecordTests(SynchronousTestCase):
         expected = {name: checksum for checksum, name in map(str.split, lines)}
         found = {it.name: hashlib.sha256(it.read_text().encode()).hexdigest() for it in RELEASES}
         self.assertEqual(found, expected)
+
+
+class CoverageTests(SynchronousTestCase):
+    def test_each_module_of_the_reference_is_recorded_at_the_next_release(self):
+        reference = (Path(__file__).parents[2] / "docs/reference/python-api.md").read_text("utf-8")
+        modules = re.findall(r"auto(?:class|function|exception):: ([\w.]+)\.\w+", reference)
+        self.assertIn("uring.client.errors", modules)
+        self.assertEqual(set(modules) - set(surface.MODULES), set())
 
 
 class CheckerTests(SynchronousTestCase):
