@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 from uring.client.errors import InvalidType, InvalidValue
@@ -67,8 +68,11 @@ def check_flag(name: str, value: Any) -> bool:
 
 
 def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float("inf")) -> float:
+    """Validate a number of seconds or a timedelta, and return it in seconds."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
     if isinstance(value, bool) or not isinstance(value, int | float):
-        raise InvalidType(f"{name} must be a number of seconds, not {value!r}")
+        raise InvalidType(f"{name} must be a number of seconds or a timedelta, not {value!r}")
     if not least <= value <= most:
         allowed = f"at least {least:g}" if most == float("inf") else f"from {least:g} to {most:.0f}"
         raise InvalidValue(f"{name} must be {allowed} seconds, not {value!r}")
@@ -76,8 +80,11 @@ def check_seconds(name: str, value: Any, least: float = 0.0, most: float = float
 
 
 def check_timeout(name: str, value: Any) -> float | None:
-    """Validate a timeout in seconds, and return it, or None if it is unlimited."""
-    return None if value is None or check_seconds(name, value) == float("inf") else value
+    """Validate a timeout, and return it in seconds, or None if it is unlimited."""
+    if value is None:
+        return None
+    seconds = check_seconds(name, value)
+    return None if seconds == float("inf") else seconds
 
 
 def check_ttl(ttl: Any) -> float:

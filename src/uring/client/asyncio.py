@@ -6,6 +6,7 @@ This module does not import Twisted or install a reactor.  It also exports every
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import uring.client
@@ -44,15 +45,15 @@ class Client(BaseClient):
     def __init__(
         self,
         *endpoints: str,
-        timeout: float | None = None,
-        attempt_timeout: float | None = None,
+        timeout: float | timedelta | None = None,
+        attempt_timeout: float | timedelta | None = None,
         retry: bool = True,
         wait_for_ready: bool = True,
         ca: str | None = None,
         cert: str | None = None,
         key: str | None = None,
         token: str | None = None,
-        patience: float | None = None,
+        patience: float | timedelta | None = None,
         repeat: bool | None = None,
     ) -> None:
         """Configure the client without connecting.  The class docstring describes the arguments."""

@@ -12,7 +12,13 @@ from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, ParamSpec, Self, TypeVar
 
-from uring.client.argument_checks import TTL_SECONDS, check_flag, check_number, check_text
+from uring.client.argument_checks import (
+    TTL_SECONDS,
+    check_flag,
+    check_number,
+    check_seconds,
+    check_text,
+)
 from uring.client.cluster_calls import ClusterCalls
 from uring.client.context import Context, process_name
 from uring.client.context_managers import can_await, end_block
@@ -68,8 +74,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         return self._context.timeout
 
     @timeout.setter
-    def timeout(self, seconds: float) -> None:
-        self._context.timeout = seconds
+    def timeout(self, seconds: float | timedelta) -> None:
+        self._context.timeout = check_seconds("timeout", seconds)
 
     @property
     def address(self) -> str:
@@ -174,9 +180,9 @@ class BaseClient(KeyCalls, ClusterCalls):
     def lock(
         self,
         name: str,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         *,
-        wait: float | None = None,
+        wait: float | timedelta | None = None,
         value: Value | None = None,
         witness: bool = False,
         limit: int | None = None,
@@ -209,9 +215,9 @@ class BaseClient(KeyCalls, ClusterCalls):
     def locked(
         self,
         name: str,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         *,
-        wait: float | None = None,
+        wait: float | timedelta | None = None,
         value: Value | None = None,
         witness: bool = False,
         limit: int | None = None,
@@ -235,7 +241,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         return decorator(name, lock, is_blocking=False)
 
     def election(
-        self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
+        self, name: str, ttl: float | timedelta = TTL_SECONDS, *, witness: bool | None = None
     ) -> Election:
         """Return the leader :class:`Election` called ``name``, without joining it.
 
@@ -257,9 +263,9 @@ class BaseClient(KeyCalls, ClusterCalls):
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last", "none"] = "last",
         retries: int = 0,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         max_attempts: int | None = None,
-        time_limit: float | None = None,
+        time_limit: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> Schedule:
@@ -296,7 +302,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         self,
         name: str,
         *,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         keep: float | timedelta | None = None,
         data_type: type[Data] | None = None,
     ) -> Timers[Data]:
@@ -386,7 +392,9 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         return Settings(self._context, prefix, decode, check_flag("lazy", lazy))
 
-    def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
+    def group(
+        self, name: str, ttl: float | timedelta = TTL_SECONDS, *, witness: bool = True
+    ) -> Group:
         """Return the :class:`Group` called ``name``, for service discovery.
 
         :param ttl: How many seconds a member stays listed after its machine fails.
@@ -404,12 +412,12 @@ class BaseClient(KeyCalls, ClusterCalls):
         count: int = 256,
         *,
         name: str | None = None,
-        grace: float = 30.0,
-        ttl: float = TTL_SECONDS,
+        grace: float | timedelta = 30.0,
+        ttl: float | timedelta = TTL_SECONDS,
         weight: int = 1,
         zone: str = "",
         value: str = "",
-        silent_for: float | None = None,
+        silent_for: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         data_type: type[Data] | None = None,
     ) -> Assignments[Data]:
@@ -438,13 +446,13 @@ class BaseClient(KeyCalls, ClusterCalls):
         count: int | None = None,
         *,
         name: str | None = None,
-        grace: float = 30.0,
-        ttl: float = TTL_SECONDS,
+        grace: float | timedelta = 30.0,
+        ttl: float | timedelta = TTL_SECONDS,
         weight: int = 1,
         zone: str = "",
         value: str = "",
         keep_on: bool = False,
-        silent_for: float | None = None,
+        silent_for: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:

@@ -5,7 +5,9 @@ This module also has the methods that list all locks, leases, schedules, timers 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from uring.client.argument_checks import check_text
@@ -56,13 +58,13 @@ class ClusterCalls:
         """Return the connected node's status, including its ID, role, term, leader and members."""
         return await self._do("Status")
 
-    async def timeline(self, last: int = 86_400) -> dict[str, Any]:
+    async def timeline(self, last: int | timedelta = 86_400) -> dict[str, Any]:
         """Return the cluster events that the node has seen in the past ``last`` seconds."""
-        return await self._do("GetTimeline", {"last": last})
+        return await self._do("GetTimeline", {"last": _whole_seconds(last)})
 
-    async def warnings(self, last: int = 86_400) -> dict[str, Any]:
+    async def warnings(self, last: int | timedelta = 86_400) -> dict[str, Any]:
         """Return the warnings that the node has logged in the past ``last`` seconds."""
-        return await self._do("GetWarnings", {"last": last})
+        return await self._do("GetWarnings", {"last": _whole_seconds(last)})
 
     async def findings(self) -> dict[str, Any]:
         """Return the cluster problems that the node has detected."""
@@ -350,6 +352,10 @@ class ClusterCalls:
         if answer.is_repeated and answer.code == NotFound.status:
             return answer  # an earlier attempt, whose answer was lost, has removed it
         return answer.expect(200, 204)
+
+
+def _whole_seconds(duration: int | timedelta) -> int:
+    return math.ceil(duration.total_seconds()) if isinstance(duration, timedelta) else duration
 
 
 def _ring(answer: Any) -> list[RingNode]:

@@ -6,6 +6,7 @@ import os
 import re
 import warnings
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from typing import Any, NamedTuple
 
 from uring.client.argument_checks import check_flag, check_seconds
@@ -49,13 +50,13 @@ class Configuration(NamedTuple):
 
 def configure(
     endpoints: Sequence[Any],
-    timeout: float | None,
-    attempt_timeout: float | None,
+    timeout: float | timedelta | None,
+    attempt_timeout: float | timedelta | None,
     retry: bool,
     wait_for_ready: bool,
     ca: Any,
     token: str | None,
-    patience: float | None = None,
+    patience: float | timedelta | None = None,
     repeat: bool | None = None,
     cert: Any = None,
     key: Any = None,
@@ -68,7 +69,7 @@ def configure(
     local_ca, local_token_file = (None, None) if named else _access_to(nodes)
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
-        check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
+        attempt_timeout = check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
     retry, wait_for_ready = check_flag("retry", retry), check_flag("wait_for_ready", wait_for_ready)
     limits = Limits(timeout, attempt_timeout, retry, wait_for_ready)
     if patience is not None or repeat is not None:
@@ -102,13 +103,16 @@ def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
     return own_certificate(cert and os.fspath(cert), key and os.fspath(key))
 
 
-def patient_limits(timeout: float, patience: float, repeat: bool, endpoints: int) -> Limits:
+def patient_limits(
+    timeout: float, patience: float | timedelta, repeat: bool, endpoints: int
+) -> Limits:
     """Convert the deprecated ``patience`` and ``repeat`` arguments into Limits.
 
     With those arguments, ``timeout`` applies to each attempt, and every node is tried at least
     once.
     """
-    total = check_seconds("patience", patience) + timeout * endpoints
+    patience = check_seconds("patience", patience)
+    total = patience + timeout * endpoints
     return Limits(total, timeout, repeat, True, patience)
 
 
@@ -161,7 +165,7 @@ def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
     return local_cluster.access_to(nodes)
 
 
-def _timeout(given: float | None) -> float:
+def _timeout(given: float | timedelta | None) -> float:
     if given is None:
         text = getenv("URING_TIMEOUT")
         try:

@@ -6,6 +6,7 @@ A holder's fencing token is the revision at which its key was created.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from datetime import timedelta
 from functools import partial
 from typing import Any, ParamSpec, TypeVar
 
@@ -85,7 +86,7 @@ class FencedKey:
             waiter.add_done_callback(lambda _: self._loss_waiters.pop(waiter, None))
         return waiter
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    async def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
         Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
@@ -115,7 +116,7 @@ class Group:
     name: str
     """The name of the group."""
 
-    def __init__(self, context: Context, name: str, ttl: float, witness: bool) -> None:
+    def __init__(self, context: Context, name: str, ttl: float | timedelta, witness: bool) -> None:
         check_length(
             "the name of a group", check_text("the name", name), len(GROUPS_PREFIX) + SUFFIX_LENGTH
         )

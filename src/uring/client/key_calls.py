@@ -6,6 +6,7 @@ The result classes are imported lazily, because importing attrs is slow.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from datetime import timedelta
 from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, overload
 
@@ -235,7 +236,7 @@ class KeyCalls:
         }
         return (await self._write("Txn", fields, repeatable, encode)).expect(200).data
 
-    async def grant(self, ttl: float) -> int:
+    async def grant(self, ttl: float | timedelta) -> int:
         """Create a lease, and return its ID.
 
         The lease expires after ``ttl`` seconds (at least 1) unless you renew it with

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 from uring.client.base import BaseClient
@@ -39,15 +40,15 @@ class Client(BaseClient):
         *endpoints: str,
         reactor: Any = None,
         http: Any = None,
-        timeout: float | None = None,
-        attempt_timeout: float | None = None,
+        timeout: float | timedelta | None = None,
+        attempt_timeout: float | timedelta | None = None,
         retry: bool = True,
         wait_for_ready: bool = True,
         ca: str | None = None,
         cert: str | None = None,
         key: str | None = None,
         token: str | None = None,
-        patience: float | None = None,
+        patience: float | timedelta | None = None,
         repeat: bool | None = None,
     ) -> None:
         """Configure the client without connecting.  The class docstring describes the arguments."""

@@ -92,7 +92,9 @@ class UringNode:
     etcd: str
     _host: Host
 
-    def advance(self, delta: timedelta | float = 0, *, timeout: float = 30, **units: float) -> Any:
+    def advance(
+        self, delta: timedelta | float = 0, *, timeout: float | timedelta = 30, **units: float
+    ) -> Any:
         """Advance the clock of this process's schedules and timers, and wait for due jobs to run.
 
         Only clients that use this node are affected.
@@ -103,6 +105,7 @@ class UringNode:
         """
         seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
         seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())
+        timeout = check_seconds("timeout", timeout)
         try:
             asyncio.get_running_loop()
         except RuntimeError:

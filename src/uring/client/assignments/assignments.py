@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic
 
 import msgspec
@@ -74,7 +75,7 @@ class Assignments(Generic[Data]):
         name: str,
         count: int,
         worker: WorkerOptions,
-        grace: float,
+        grace: float | timedelta,
         data_type: Any = None,
     ) -> None:
         check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
@@ -177,7 +178,7 @@ class Assignments(Generic[Data]):
     async def run(
         self,
         work: Callable[[Assignment[Data]], Awaitable[Any]],
-        stop_within: float | None = None,
+        stop_within: float | timedelta | None = None,
         *,
         max_items: int | None = None,
     ) -> None:
@@ -202,7 +203,7 @@ class Assignments(Generic[Data]):
     async def _serve(
         self,
         work: Callable[[Assignment[Data]], Awaitable[Any]],
-        stop_within: float | None = None,
+        stop_within: float | timedelta | None = None,
         max_items: int | None = None,
     ) -> None:
         runtime = self._context.runtime

@@ -20,8 +20,7 @@ JITTER = 0.15
 
 
 def check_delay(name: str, delay: Any, least: float = 0) -> float:
-    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-    return check_seconds(name, seconds, least, DELAY_SECONDS_MAX)
+    return check_seconds(name, delay, least, DELAY_SECONDS_MAX)
 
 
 def default_backoff(failures: int) -> float:

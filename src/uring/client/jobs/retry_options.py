@@ -45,7 +45,7 @@ class Options:
         cls,
         retries: int,
         max_attempts: int | None,
-        time_limit: float | None,
+        time_limit: float | timedelta | None,
         on_stuck: Literal["kill"] | None,
         backoff: Backoff = None,
     ) -> Options:

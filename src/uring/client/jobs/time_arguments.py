@@ -58,8 +58,7 @@ def make_timetable(
         raise InvalidValue('a schedule needs either cron, as in cron="0 3 * * *", or every=SECONDS')
     name = check_zone(zone)
     if cron is None:
-        seconds = every.total_seconds() if isinstance(every, timedelta) else every
-        seconds = check_seconds("every", seconds, EVERY_SECONDS_MIN, EVERY_SECONDS_MAX)
+        seconds = check_seconds("every", every, EVERY_SECONDS_MIN, EVERY_SECONDS_MAX)
         return Timetable(None, round(seconds * 1000), name)
     timetable = Timetable(normalize(check_text("cron", cron)), None, name)
     timetable.after(now)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, field, frozen
@@ -92,7 +93,7 @@ class Election:
     _candidacy: Leadership | None = field(default=None, init=False)
     _is_stopping: bool = field(default=False, init=False)
 
-    def campaign(self, value: Value, wait: float | None = None) -> Leadership:
+    def campaign(self, value: Value, wait: float | timedelta | None = None) -> Leadership:
         """Return a :class:`Leadership`, a context manager that waits until this process is elected.
 
         Use it as ``async with election.campaign("me") as leadership``.  The process resigns when it

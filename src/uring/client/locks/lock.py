@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
@@ -36,7 +37,7 @@ NAMING_SECONDS = 0.5
 """The maximum time spent looking up a lock's holders for the message of a LockTimeout."""
 
 
-def _check_wait(wait: float | None) -> float | None:
+def _check_wait(wait: float | timedelta | None) -> float | None:
     return check_timeout("wait", wait)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self
 
@@ -42,6 +43,10 @@ def check_name(name: str) -> str:
     return check_length("the name of a partition set", name, len(Keys("").owner(2**53, COUNT_MAX)))
 
 
+def _check_grace(grace: float | timedelta) -> float:
+    return check_seconds("grace", grace)
+
+
 @define(eq=False)
 class Partitions:
     """A set of work partitions, returned by :meth:`uring.client.Client.partitions`.
@@ -57,7 +62,7 @@ class Partitions:
     _wanted: int | None = field(converter=check_count)
     """The number of partitions to create if there are none yet."""
     _worker: WorkerOptions
-    grace: float
+    grace: float = field(converter=_check_grace)
     """How many seconds a named worker's partitions stay reserved after a graceful stop."""
     keep_on: bool
     """Whether this worker keeps working on its partitions while no node is reachable."""
@@ -79,7 +84,6 @@ class Partitions:
     _exit: SystemExit | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
-        check_seconds("grace", self.grace)
         self._runtime = self._context.runtime
         self._changed = Condition(self._runtime)
         self._problems = WorkerProblems(self._context, self.name)
@@ -263,7 +267,7 @@ class Partitions:
         self._exit = error
         self.stop()
 
-    async def drain(self, timeout: float | None = None) -> bool:
+    async def drain(self, timeout: float | timedelta | None = None) -> bool:
         """Hand this worker's partitions over to other workers.
 
         This worker receives no new partitions until you call :meth:`undrain`.  The call waits up to
@@ -293,7 +297,9 @@ class Partitions:
         return self._membership
 
     async def run(
-        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None = None
+        self,
+        work: Callable[[Partition], Awaitable[Any]],
+        stop_within: float | timedelta | None = None,
     ) -> None:
         """Join as a worker, and call ``work(partition)`` for each partition assigned to it.
 
@@ -312,7 +318,7 @@ class Partitions:
             await self._run(partial(self._runtime.call_work, work), stop_within)
 
     async def _run(
-        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | None
+        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | timedelta | None
     ) -> None:
         """Like :meth:`run`, but ignore SIGTERM, and run ``work`` in the loop in every client."""
         stop_within = check_timeout("stop_within", stop_within)

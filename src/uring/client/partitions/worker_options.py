@@ -7,12 +7,13 @@ import os
 import socket
 import sys
 import time
+from datetime import timedelta
 from functools import cache
 from pathlib import Path
 from typing import Any, Literal, TypeAlias
 
 import msgspec
-from attrs import frozen
+from attrs import field, frozen
 
 from uring.client.argument_checks import check_number, check_text, check_timeout, check_ttl
 from uring.client.errors import InvalidValue
@@ -23,14 +24,18 @@ NAME_LENGTH_MAX = 200
 State: TypeAlias = Literal["active", "drained", "leaving"]
 
 
+def _check_silence(silent_for: float | timedelta | None) -> float | None:
+    return check_timeout("silent_for", silent_for)
+
+
 @frozen
 class WorkerOptions:
     name: str
     weight: int
     zone: str
     value: str
-    ttl: float
-    silent_for: float | None
+    ttl: float = field(converter=check_ttl)
+    silent_for: float | None = field(converter=_check_silence)
     on_stuck: Literal["kill"] | None
     balance: Literal["count", "load"] = "count"
 
@@ -44,8 +49,6 @@ class WorkerOptions:
         check_number("weight", self.weight, 1, WEIGHT_MAX)
         check_text("zone", self.zone)
         check_text("value", self.value)
-        check_ttl(self.ttl)
-        check_timeout("silent_for", self.silent_for)
         if self.on_stuck not in (None, "kill"):
             raise InvalidValue(f'on_stuck must be "kill" or None, not {self.on_stuck!r}')
         if self.balance not in ("count", "load"):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from uring.client.argument_checks import check_seconds, check_text
 
 REFILL_SECONDS_MAX = 100 * 366 * 24 * 3600
@@ -19,7 +21,7 @@ class RateLimited(Exception):
         the slot first.
     """
 
-    def __init__(self, name: str, retry_after: float, interval: float = 0.0) -> None:
+    def __init__(self, name: str, retry_after: float | timedelta, interval: float = 0.0) -> None:
         super().__init__(name, retry_after, interval)
         self.name = check_text("the name of a rate limit", name)
         self.retry_after = check_seconds("retry_after", retry_after, 0, RETRY_SECONDS_MAX)

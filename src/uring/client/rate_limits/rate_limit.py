@@ -67,7 +67,7 @@ class RateLimit:
         """
         if check_number("cost", cost, 1) > self._burst:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
-        wait = check_timeout("wait", wait.total_seconds() if isinstance(wait, timedelta) else wait)
+        wait = check_timeout("wait", wait)
         granted = granted_limits.get(set())  # now, while a blocking call is in the job's thread
         await self._acquire(cost, math.inf if wait is None else wait)
         granted.add(self.name)
@@ -115,5 +115,4 @@ async def join_queue(context: Context, refusal: RateLimited) -> float:
 
 
 def _check_duration(name: str, duration: float | timedelta, least: float) -> float:
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    return check_seconds(name, seconds, least, 366 * 24 * 3600)
+    return check_seconds(name, duration, least, 366 * 24 * 3600)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import warnings
 from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
 from typing import Any
 
 from attrs import define, field
@@ -13,6 +14,7 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from uring.client.argument_checks import check_seconds
 from uring.client.ring.handoff import Receiver, Vnodes, factory, send_vnode
 from uring.client.tls import Trust
 from uring.client.twisted import Client
@@ -27,6 +29,10 @@ _READ_SECONDS = 5.0
 _SENDS = 3
 """Attempts to send a vnode within one transfer; only missing chunks are repeated."""
 _log = Logger(namespace="uring.ring")
+
+
+def _check_ttl(ttl: float | timedelta) -> float:
+    return check_seconds("ttl", ttl)
 
 
 @define(eq=False, init=False)
@@ -56,7 +62,7 @@ class RingMember:
     port: int
     instance: str
     vnodes: Vnodes
-    ttl: float = 10.0
+    ttl: float = field(default=10.0, converter=_check_ttl)
     weight: int = 1
     zone: str = ""
     parallel: int = 2

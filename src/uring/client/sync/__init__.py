@@ -14,6 +14,7 @@ the result.
 from __future__ import annotations
 
 from copy import copy
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Self
 
 import uring.client
@@ -113,8 +114,8 @@ class Client(BaseClient):
     def __init__(
         self,
         *endpoints: str,
-        timeout: float | None = None,
-        attempt_timeout: float | None = None,
+        timeout: float | timedelta | None = None,
+        attempt_timeout: float | timedelta | None = None,
         retry: bool = True,
         wait_for_ready: bool = True,
         ca: str | None = None,

@@ -89,7 +89,7 @@ class Watch(Facade, core="uring.client.watches.watch.Watch"):
     def __exit__(self, *raised: object) -> None:
         self._wait(self._core.__aexit__, *raised)
 
-    def read(self, timeout: float | None = None) -> News | None:
+    def read(self, timeout: float | timedelta | None = None) -> News | None:
         """Wait for the next :class:`Change` or :class:`Snapshot`, and return it.
 
         Returns None if nothing arrives within ``timeout`` seconds, or if the watch is closed.
@@ -147,7 +147,7 @@ class Lock(Facade, core="uring.client.locks.lock.Lock"):
         """
         return self._get(lambda: self._core.fence)
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
         Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
@@ -303,7 +303,7 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         """
         return self._get(lambda: self._core.witness)
 
-    def campaign(self, value: Value, wait: float | None = None) -> Leadership:
+    def campaign(self, value: Value, wait: float | timedelta | None = None) -> Leadership:
         """Return a :class:`Leadership`, a context manager that waits until this process is elected.
 
         Use it as ``with election.campaign("me") as leadership``.  The process resigns when it
@@ -386,7 +386,7 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         """
         return self._get(lambda: self._core.fence)
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
         Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
@@ -564,7 +564,7 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         """
         self._call(self._core.stop)
 
-    def drain(self, timeout: float | None = None) -> bool:
+    def drain(self, timeout: float | timedelta | None = None) -> bool:
         """Hand this worker's partitions over to other workers.
 
         This worker receives no new partitions until you call :meth:`undrain`.  The call waits up to
@@ -585,7 +585,9 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         """Whether this worker has been drained, by its own code or by an operator."""
         return self._get(lambda: self._core.is_drained)
 
-    def run(self, work: Callable[[Partition], Any], stop_within: float | None = None) -> None:
+    def run(
+        self, work: Callable[[Partition], Any], stop_within: float | timedelta | None = None
+    ) -> None:
         """Join as a worker, and call ``work(partition)`` for each partition assigned to it.
 
         Runs until SIGTERM or :meth:`stop`.  If ``work`` returns or raises an exception, it is
@@ -642,7 +644,7 @@ class Assignment(Facade, Generic[Data], core="uring.client.assignments.assignmen
         """
         return self._get(lambda: self._core.fence)
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
         Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
@@ -754,7 +756,7 @@ class Assignments(Facade, Generic[Data], core="uring.client.assignments.assignme
     def run(
         self,
         work: Callable[[Assignment[Data]], Any],
-        stop_within: float | None = None,
+        stop_within: float | timedelta | None = None,
         *,
         max_items: int | None = None,
     ) -> None:
@@ -884,7 +886,7 @@ class Run(Facade, core="uring.client.jobs.run.Run"):
         """
         return self._get(lambda: self._core.fence)
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait until :attr:`is_held` becomes False, which means that your work must stop.
 
         Returns True when that happens, or False if ``timeout`` seconds pass first.  By default,
@@ -1211,7 +1213,7 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         concurrency: int = CONCURRENCY,
         retries: int = 0,
         max_attempts: int | None = None,
-        time_limit: float | None = None,
+        time_limit: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
         per_key: int | None = None,
@@ -1259,7 +1261,7 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         concurrency: int = CONCURRENCY,
         retries: int = 0,
         max_attempts: int | None = None,
-        time_limit: float | None = None,
+        time_limit: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
         per_key: int | None = None,
@@ -1462,11 +1464,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """Return the connected node's status, including its ID, role, term, leader and members."""
         return self._wait(self._core.status)
 
-    def timeline(self, last: int = 86400) -> dict[str, Any]:
+    def timeline(self, last: int | timedelta = 86400) -> dict[str, Any]:
         """Return the cluster events that the node has seen in the past ``last`` seconds."""
         return self._wait(self._core.timeline, last)
 
-    def warnings(self, last: int = 86400) -> dict[str, Any]:
+    def warnings(self, last: int | timedelta = 86400) -> dict[str, Any]:
         """Return the warnings that the node has logged in the past ``last`` seconds."""
         return self._wait(self._core.warnings, last)
 
@@ -1811,7 +1813,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         return self._wait(self._core.txn, compare, then, otherwise, repeatable=repeatable)
 
-    def grant(self, ttl: float) -> int:
+    def grant(self, ttl: float | timedelta) -> int:
         """Create a lease, and return its ID.
 
         The lease expires after ``ttl`` seconds (at least 1) unless you renew it with
@@ -1911,9 +1913,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def lock(
         self,
         name: str,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         *,
-        wait: float | None = None,
+        wait: float | timedelta | None = None,
         value: Value | None = None,
         witness: bool = False,
         limit: int | None = None,
@@ -1949,9 +1951,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def locked(
         self,
         name: str,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         *,
-        wait: float | None = None,
+        wait: float | timedelta | None = None,
         value: Value | None = None,
         witness: bool = False,
         limit: int | None = None,
@@ -1984,7 +1986,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         )
 
     def election(
-        self, name: str, ttl: float = TTL_SECONDS, *, witness: bool | None = None
+        self, name: str, ttl: float | timedelta = TTL_SECONDS, *, witness: bool | None = None
     ) -> Election:
         """Return the leader :class:`Election` called ``name``, without joining it.
 
@@ -2003,9 +2005,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         zone: str | ZoneInfo = "UTC",
         missed: Literal["all", "last", "none"] = "last",
         retries: int = 0,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         max_attempts: int | None = None,
-        time_limit: float | None = None,
+        time_limit: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         backoff: Backoff = None,
     ) -> Schedule:
@@ -2051,7 +2053,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         self,
         name: str,
         *,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         keep: float | timedelta | None = None,
         data_type: type[Data] | None = None,
     ) -> Timers[Data]:
@@ -2123,7 +2125,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         """
         return self._call(self._core.settings, prefix, decode=decode, lazy=lazy)
 
-    def group(self, name: str, ttl: float = TTL_SECONDS, *, witness: bool = True) -> Group:
+    def group(
+        self, name: str, ttl: float | timedelta = TTL_SECONDS, *, witness: bool = True
+    ) -> Group:
         """Return the :class:`Group` called ``name``, for service discovery.
 
         :param ttl: How many seconds a member stays listed after its machine fails.
@@ -2139,12 +2143,12 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         count: int = 256,
         *,
         name: str | None = None,
-        grace: float = 30.0,
-        ttl: float = TTL_SECONDS,
+        grace: float | timedelta = 30.0,
+        ttl: float | timedelta = TTL_SECONDS,
         weight: int = 1,
         zone: str = "",
         value: str = "",
-        silent_for: float | None = None,
+        silent_for: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         data_type: type[Data] | None = None,
     ) -> Assignments[Data]:
@@ -2182,13 +2186,13 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         count: int | None = None,
         *,
         name: str | None = None,
-        grace: float = 30.0,
-        ttl: float = TTL_SECONDS,
+        grace: float | timedelta = 30.0,
+        ttl: float | timedelta = TTL_SECONDS,
         weight: int = 1,
         zone: str = "",
         value: str = "",
         keep_on: bool = False,
-        silent_for: float | None = None,
+        silent_for: float | timedelta | None = None,
         on_stuck: Literal["kill"] | None = None,
         balance: Literal["count", "load"] = "count",
     ) -> Partitions:

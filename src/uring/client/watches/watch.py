@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Self, TypeAlias
 
 from attrs import define, field, frozen
@@ -175,11 +176,13 @@ class Watch(Subscription[News]):
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
 
-    async def read(self, timeout: float | None = None) -> News | None:
+    async def read(self, timeout: float | timedelta | None = None) -> News | None:
         """Wait for the next :class:`Change` or :class:`Snapshot`, and return it.
 
         Returns None if nothing arrives within ``timeout`` seconds, or if the watch is closed.
         """
+        if isinstance(timeout, timedelta):
+            timeout = timeout.total_seconds()
         if self._running is None and not self._queue:
             self.start()
         if await self._changed.until(lambda: self._queue or self._end, timeout):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from datetime import timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, Unpack, overload
 
@@ -51,7 +52,7 @@ class OwnedItem(BaseOwnedItem[Data]):
         super().__init__(item)
         self._using = using
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait up to ``timeout`` seconds, and return True as soon as the item is lost.
 
         Database connections that are not in a transaction are closed first.

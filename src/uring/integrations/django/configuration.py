@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from datetime import timedelta
 from typing import Any
 
 from django.conf import settings
@@ -18,7 +19,7 @@ _TYPES: dict[str, tuple[tuple[type, ...], str]] = {
     "ENDPOINTS": ((str, list, tuple), 'a list such as ["10.0.0.1:8080"]'),
     "TOKEN": ((str,), "a string"),
     **dict.fromkeys(("CA", "CERT", "KEY"), ((str, os.PathLike), "the path of a file")),
-    "TIMEOUT": ((int, float), "a number of seconds"),
+    "TIMEOUT": ((int, float, timedelta), "a number of seconds or a timedelta"),
     "KEEP_DAYS": ((int,), "a whole number"),
     "AROUND_JOBS": ((list, tuple), 'a list of dotted paths such as ["shop.tracing.traced"]'),
     "INSTRUMENT": ((list, tuple), 'a list such as ["sentry"]'),

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
 
 from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
 
+from uring.client.argument_checks import check_timeout
 from uring.runtime.base import Holder
 from uring.runtime.threaded import ThreadedRuntime
 
@@ -38,9 +40,9 @@ def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
         caches.close_all()
 
 
-def _wait_lost(holder: Any, timeout: float | None = None) -> Any:
+def _wait_lost(holder: Any, timeout: float | timedelta | None = None) -> Any:
     """Wait without connections: a process can have more idle partitions than the database has."""
-    if timeout != 0:
+    if check_timeout("timeout", timeout) != 0:
         reset_queries()
         for each in connections.all(initialized_only=True):
             if each.autocommit and not each.in_atomic_block:

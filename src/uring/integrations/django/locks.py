@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from django.db import DEFAULT_DB_ALIAS
@@ -22,8 +23,8 @@ if TYPE_CHECKING:
 def atomic_lock(
     name: str,
     *,
-    wait: float | None = None,
-    ttl: float = TTL_SECONDS,
+    wait: float | timedelta | None = None,
+    ttl: float | timedelta = TTL_SECONDS,
     witness: bool = False,
     using: str = DEFAULT_DB_ALIAS,
 ) -> Iterator[Lock]:

@@ -47,7 +47,7 @@ class TimerSet(Generic[Data]):
     """
 
     name: str
-    ttl: float
+    ttl: float | timedelta
     using: str | None = None
     keep: float | timedelta | None = None
     data_type: type[Data] | None = None
@@ -179,7 +179,7 @@ class TimerSet(Generic[Data]):
 def timers(
     name: str,
     *,
-    ttl: float = TTL_SECONDS,
+    ttl: float | timedelta = TTL_SECONDS,
     using: str | None = None,
     keep: float | timedelta | None = None,
     data_type: type[Data] | None = None,

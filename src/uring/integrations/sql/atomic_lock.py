@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from datetime import timedelta
 from functools import partial
 from typing import TypeVar
 
@@ -30,7 +31,7 @@ def fenced_lock(
     backend: Backend,
     connection: Connection,
     make_lock: Callable[[float | None], L],
-    wait: float | None,
+    wait: float | timedelta | None,
 ) -> Iterator[L]:
     """Hold a uring lock and its database row, and run the block atomically.
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any, Literal, TypedDict
 
 from uring.client.argument_checks import check_number, check_timeout
@@ -18,17 +19,17 @@ class AssignmentOptions(TypedDict, total=False):
     """The options of :meth:`uring.client.Client.assignments` that the integrations pass on."""
 
     count: int
-    ttl: float
+    ttl: float | timedelta
     weight: int
     zone: str
-    silent_for: float | None
+    silent_for: float | timedelta | None
     on_stuck: Literal["kill"] | None
 
 
 class ItemHandlerOptions(TypedDict, total=False):
     """The options of :meth:`uring.client.Assignments.run`."""
 
-    stop_within: float | None
+    stop_within: float | timedelta | None
     max_items: int | None
 
 

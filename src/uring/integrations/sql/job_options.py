@@ -22,7 +22,7 @@ class _RetryOptions(TypedDict, total=False):
     retries: int
     backoff: Backoff
     max_attempts: int | None
-    time_limit: float | None
+    time_limit: float | timedelta | None
     on_stuck: Literal["kill"] | None
 
 
@@ -36,7 +36,7 @@ class ScheduleOptions(_RetryOptions, total=False):
     every: float | timedelta
     zone: str | ZoneInfo
     missed: Literal["all", "last", "none"]
-    ttl: float
+    ttl: float | timedelta
 
 
 def check_handler_options(given: HandlerOptions) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from datetime import timedelta
 from functools import partial
 from typing import Any, Generic, cast
 
@@ -59,7 +60,7 @@ class LocalItem:
     def title(self) -> str:
         return f"item {self.name!r}"
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         self.is_held = False
         return True
 

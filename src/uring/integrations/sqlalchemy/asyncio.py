@@ -77,7 +77,7 @@ class AsyncDatabase:
         self,
         name: str,
         *,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         keep: float | timedelta | None = None,
         data_type: type[Data] | None = None,
     ) -> AsyncTimerSet[Data]:
@@ -160,8 +160,8 @@ class AsyncDatabase:
         session: AsyncSession,
         name: str,
         *,
-        wait: float | None = None,
-        ttl: float = TTL_SECONDS,
+        wait: float | timedelta | None = None,
+        ttl: float | timedelta = TTL_SECONDS,
         witness: bool = False,
     ) -> AsyncIterator[Lock]:
         """Hold the lock ``name``, and run the ``async with`` block in a savepoint of ``session``.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import ExitStack, asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, Unpack, overload
 
 from sqlalchemy.util import greenlet_spawn
@@ -31,7 +32,7 @@ class AsyncOwnedItem(BaseOwnedItem[Data]):
         super().__init__(item)
         self._items = items
 
-    async def wait_lost(self, timeout: float | None = None) -> bool:
+    async def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait up to ``timeout`` seconds, and return True as soon as the item is lost."""
         if isinstance(self._item, LocalItem):
             return self._item.wait_lost(timeout)

@@ -76,7 +76,7 @@ class Database:
         self,
         name: str,
         *,
-        ttl: float = TTL_SECONDS,
+        ttl: float | timedelta = TTL_SECONDS,
         keep: float | timedelta | None = None,
         data_type: type[Data] | None = None,
     ) -> TimerSet[Data]:
@@ -158,8 +158,8 @@ class Database:
         session: Session,
         name: str,
         *,
-        wait: float | None = None,
-        ttl: float = TTL_SECONDS,
+        wait: float | timedelta | None = None,
+        ttl: float | timedelta = TTL_SECONDS,
         witness: bool = False,
     ) -> AbstractContextManager[Lock]:
         """Hold the lock ``name``, and run the ``with`` block in a savepoint of ``session``.

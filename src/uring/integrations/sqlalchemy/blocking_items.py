@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, Unpack, overload
 
 from sqlalchemy.orm import Session
@@ -30,7 +31,7 @@ class OwnedItem(BaseOwnedItem[Data]):
         super().__init__(item)
         self._items = items
 
-    def wait_lost(self, timeout: float | None = None) -> bool:
+    def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         """Wait up to ``timeout`` seconds, and return True as soon as the item is lost."""
         return bool(self._item.wait_lost(timeout))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from datetime import timedelta
 from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -80,7 +81,12 @@ class Core:
         return self.backend.prefix + name if name and isinstance(name, str) else name
 
     def lock(
-        self, session: Any, name: str, wait: float | None, ttl: float, witness: bool
+        self,
+        session: Any,
+        name: str,
+        wait: float | timedelta | None,
+        ttl: float | timedelta,
+        witness: bool,
     ) -> AbstractContextManager[Any]:
         def make_lock(seconds: float | None) -> Any:
             return self.client.lock(self.prefixed(name), ttl, wait=seconds, witness=witness)

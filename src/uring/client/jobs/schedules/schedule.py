@@ -47,7 +47,7 @@ class Schedule(Service):
         every: float | timedelta | None,
         zone: str | ZoneInfo,
         missed: Missed,
-        ttl: float,
+        ttl: float | timedelta,
         options: Options,
     ) -> None:
         super().__init__(context)

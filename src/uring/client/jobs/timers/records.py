@@ -136,8 +136,7 @@ def make_record(
     if at is not None:
         due = check_time("at", at)
     elif after is not None:
-        seconds = after.total_seconds() if isinstance(after, timedelta) else after
-        due = math.ceil((now + check_seconds("after", seconds, 0, TIME_MAX / 1000 - now)) * 1000)
+        due = math.ceil((now + check_seconds("after", after, 0, TIME_MAX / 1000 - now)) * 1000)
     else:
         timetable = make_timetable(cron, every, zone, int(now * 1000))
         due = timetable.after(int(now * 1000))
