@@ -33,6 +33,7 @@ jobs:
           - fuzz
           - limits
           - outbox
+          - items
           - partitions
           - placement
           - recipes

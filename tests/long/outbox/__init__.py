@@ -5,4 +5,5 @@ Finally, a backlog of 10,000 outbox rows is sent to the cluster. Read ``__main__
 """
 
 NAMES, TIMERS, BACKLOG = 200, "mixed", "backlog"
+ITEMS = "accounts"
 TTL_SECONDS = 2

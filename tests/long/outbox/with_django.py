@@ -8,8 +8,8 @@ from django.conf import settings
 from django.core.management import call_command
 from django.db import connection, transaction
 
-from tests.long.outbox import TIMERS, TTL_SECONDS
-from uring.integrations.django import timers
+from tests.long.outbox import ITEMS, TIMERS, TTL_SECONDS
+from uring.integrations.django import assignments, timers
 
 settings.configure(
     INSTALLED_APPS=["uring.integrations.django"],
@@ -20,11 +20,18 @@ settings.configure(
 django.setup()
 
 
+def items():
+    return assignments(ITEMS, count=16, ttl=TTL_SECONDS)
+
+
 class Transaction:
     savepoint = staticmethod(transaction.atomic)
 
     def change(self, set_name, method, *arguments, **options):
         getattr(timers(set_name), method)(*arguments, **options)
+
+    def change_item(self, method, *arguments, **options):
+        getattr(items(), method)(*arguments, **options)
 
     def execute(self, statement):
         with connection.cursor() as cursor:
@@ -49,4 +56,15 @@ def migrate():
 def work(job, **options):
     handler = timers(TIMERS, ttl=TTL_SECONDS).handler(atomic=True, **options)
     handler(lambda run: job(run, Transaction()))
+    call_command("uring_worker")
+
+
+def serve(poll, seconds):
+    @items().handler
+    def handle(item):
+        while item.is_held:
+            with item.transaction():
+                poll(item, Transaction())
+            item.wait_lost(seconds)
+
     call_command("uring_worker")

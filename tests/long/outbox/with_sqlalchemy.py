@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from sqlalchemy import MetaData, create_engine, text
 from sqlalchemy.orm import sessionmaker
 
-from tests.long.outbox import TIMERS, TTL_SECONDS
+from tests.long.outbox import ITEMS, TIMERS, TTL_SECONDS
 from uring.client.sync import Client
 from uring.integrations.sqlalchemy import Database
 
@@ -14,12 +14,19 @@ Session = sessionmaker(engine)
 database = Database(Client(), Session, metadata)
 
 
+def items():
+    return database.assignments(ITEMS, count=16, ttl=TTL_SECONDS)
+
+
 class Transaction:
     def __init__(self, session):
         self._session, self.savepoint = session, session.begin_nested
 
     def change(self, set_name, method, *arguments, **options):
         getattr(database.timers(set_name), method)(self._session, *arguments, **options)
+
+    def change_item(self, method, *arguments, **options):
+        getattr(items(), method)(self._session, *arguments, **options)
 
     def execute(self, statement):
         result = self._session.execute(text(statement))
@@ -37,10 +44,22 @@ def run(function):
 
 
 def migrate():
+    items()
     metadata.create_all(engine)
 
 
 def work(job, **options):
     handler = database.timers(TIMERS, ttl=TTL_SECONDS).handler(**options)
     handler(lambda run, session: job(run, Transaction(session)))
+    database.run()
+
+
+def serve(poll, seconds):
+    @items().handler
+    def handle(item):
+        while item.is_held:
+            with item.transaction() as session:
+                poll(item, Transaction(session))
+            item.wait_lost(seconds)
+
     database.run()
