@@ -37,7 +37,7 @@ def remind(run: Run) -> None:
 def main(endpoints: str, role: str, name: str) -> None:
     client = Client(endpoints)
     if role == "orders":
-        client.partitions("orders", ORDERS, name=name, ttl=TTL, balance="load").run(take_orders)
+        client.partitions("orders", ORDERS, worker=name, ttl=TTL, balance="load").run(take_orders)
         return
     for schedule in (
         client.schedule("nightly-report", cron="0 3 * * *", zone="Europe/Berlin"),
@@ -48,7 +48,7 @@ def main(endpoints: str, role: str, name: str) -> None:
     for order in range(REMINDERS):
         reminders.set(f"order/{order}", after=1800 + 60 * order, data={"email": "ada@example.com"})
     reminders.start(remind, retries=2)
-    client.partitions("shipping", SHIPPING, name=name, ttl=TTL, grace=3600).run(ship)
+    client.partitions("shipping", SHIPPING, worker=name, ttl=TTL, grace=3600).run(ship)
 
 
 if __name__ == "__main__":

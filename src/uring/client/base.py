@@ -323,11 +323,11 @@ class BaseClient(KeyCalls, ClusterCalls):
         return Timers(self._context, name, ttl, keep, data_type)
 
     async def run_schedules(self) -> None:
-        """Wait until all schedules and timer sets running in the background have stopped.
+        """Wait until all workers that were started with ``start()`` have stopped.
 
-        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, running
-        jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs are
-        interrupted instead, and other processes retry them.
+        This covers schedules, timers, assignments, partitions and elections.  Call it to keep the
+        process alive.  On SIGTERM, running jobs are allowed to finish.  If this call is cancelled
+        or you press Ctrl-C, the jobs are interrupted instead, and other processes retry them.
         """
         from uring.client.jobs.lifecycle import run_all
 
@@ -411,6 +411,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         /,
         count: int = 256,
         *,
+        worker: str | None = None,
         name: str | None = None,
         grace: float | timedelta = 30.0,
         ttl: float | timedelta = TTL_SECONDS,
@@ -434,10 +435,11 @@ class BaseClient(KeyCalls, ClusterCalls):
             of attrs, msgspec or pydantic.  The data is stored as plain JSON.
         """
         from uring.client.assignments.assignments import Assignments
-        from uring.client.partitions.worker_options import WorkerOptions
+        from uring.client.partitions.worker_options import WorkerOptions, worker_name
 
-        worker = WorkerOptions(name or "", weight, zone, value, ttl, silent_for, on_stuck)
-        return Assignments(self._context, assignments, count, worker, grace, data_type)
+        worker = worker_name(worker, name)
+        options = WorkerOptions(worker, weight, zone, value, ttl, silent_for, on_stuck)
+        return Assignments(self._context, assignments, count, options, grace, data_type)
 
     def partitions(
         self,
@@ -445,6 +447,7 @@ class BaseClient(KeyCalls, ClusterCalls):
         /,
         count: int | None = None,
         *,
+        worker: str | None = None,
         name: str | None = None,
         grace: float | timedelta = 30.0,
         ttl: float | timedelta = TTL_SECONDS,
@@ -463,7 +466,8 @@ class BaseClient(KeyCalls, ClusterCalls):
 
         :param partitions: The name of the partition set.
         :param count: The number of partitions.  It is used only if the set does not exist yet.
-        :param name: This worker's name.  A named worker keeps its partitions across a restart.
+        :param worker: This worker's name.  A named worker keeps its partitions across a restart.
+        :param name: An older alias for ``worker``.
         :param grace: How many seconds a named worker's partitions stay reserved after it stops
             gracefully.  If it has not restarted by then, they move to other workers.
         :param ttl: If this worker's machine fails, its partitions move to other workers after this
@@ -483,9 +487,10 @@ class BaseClient(KeyCalls, ClusterCalls):
             load that workers report with :meth:`Partition.add_load`.
         """
         from uring.client.partitions.partitions import Partitions
-        from uring.client.partitions.worker_options import WorkerOptions
+        from uring.client.partitions.worker_options import WorkerOptions, worker_name
 
-        worker = WorkerOptions(name or "", weight, zone, value, ttl, silent_for, on_stuck, balance)
+        worker = worker_name(worker, name)
+        options = WorkerOptions(worker, weight, zone, value, ttl, silent_for, on_stuck, balance)
         return Partitions(
-            self._context, partitions, count, worker, grace, check_flag("keep_on", keep_on)
+            self._context, partitions, count, options, grace, check_flag("keep_on", keep_on)
         )

@@ -1,6 +1,7 @@
 """The recipes with the data in etcd."""
 
 from tests.client.all_classes import test_assignments as assignments
+from tests.client.all_classes import test_background as background
 from tests.client.all_classes import test_jobs as jobs
 from tests.client.all_classes import test_partitions as partitions
 from tests.client.all_classes import test_recipes as recipes
@@ -44,4 +45,6 @@ class TimerTests(jobs.TimerTests):
 
 @for_all_classes(base=OnEtcd)
 class AssignmentTests(assignments.AssignmentTests):
-    pass
+    test_start = background.BackgroundTests.test_closing_the_client_stops_them
+    start_all = background.BackgroundTests.start_all
+    take = background.BackgroundTests.take

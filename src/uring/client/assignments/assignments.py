@@ -15,6 +15,7 @@ from uring.client.argument_checks import (
     check_name,
     check_number,
     check_text,
+    check_timeout,
     encode_data,
 )
 from uring.client.assignments.assignment import Assignment
@@ -41,6 +42,7 @@ from uring.recipes.assignments import (
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+    from uring.client.jobs.background import BackgroundWorker
 
 
 @frozen
@@ -89,6 +91,7 @@ class Assignments(Generic[Data]):
         self._partitions = self._new_partitions()
         self._running_in: Hashable | None = None
         self._is_running = False
+        self._background: BackgroundWorker | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A copy is the same set, and is not running."""
@@ -200,6 +203,42 @@ class Assignments(Generic[Data]):
         with self._context.runtime.stopped_by_sigterm(self.stop):
             await self._serve(work, stop_within, max_items)
 
+    def start(
+        self,
+        work: Callable[[Assignment[Data]], Awaitable[Any]],
+        stop_within: float | timedelta | None = None,
+        *,
+        max_items: int | None = None,
+    ) -> None:
+        """Like :meth:`run`, but return immediately and work in the background.
+
+        This continues until you call :meth:`stop` or close the client.  While no node is reachable,
+        the client keeps trying.  An error that ends the worker is logged, and reported by
+        ``client.health()``.
+        """
+        from uring.client.jobs.background import BackgroundWorker
+
+        self._context.runtime.check_work(work)
+        check_timeout("stop_within", stop_within)
+        if max_items is not None:
+            check_number("max_items", max_items, 1)
+        if self._background is None or not self._background.is_active:
+            self._check_idle()
+
+        async def serve() -> None:
+            if self.partitions._is_stopping:  # an earlier stop() does not apply to this call
+                self._partitions = self._new_partitions()
+            await self._serve(work, stop_within, max_items)
+
+        title = f"the items {self.name!r}"
+        worker = BackgroundWorker(self._context, title, serve, lambda: self.partitions.stop())
+        worker.begin(self._background)
+        self._background = worker
+
+    def _check_idle(self) -> None:
+        if self._is_running and not self._context.runtime.has_ended(self._running_in):
+            raise RuntimeError(f"{self.name!r} is already running; call stop() first")
+
     async def _serve(
         self,
         work: Callable[[Assignment[Data]], Awaitable[Any]],
@@ -212,8 +251,7 @@ class Assignments(Generic[Data]):
             max_items = THREADS_MAX if runtime.has_blocking_work else TASKS_MAX
         check_number("max_items", max_items, 1)
         partitions = self.partitions
-        if self._is_running:
-            raise RuntimeError(f"{self.name!r} is already running; call stop() first")
+        self._check_idle()
         if partitions._joining is not None:  # it has run before
             partitions = self._partitions = self._new_partitions()
         shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type)
@@ -227,7 +265,10 @@ class Assignments(Generic[Data]):
 
     def stop(self) -> None:
         """Make :meth:`run` stop all work, hand the items over to other workers, and return."""
-        self.partitions.stop()
+        if self._background is not None and self._background.is_active:
+            self._background.stop()
+        else:
+            self.partitions.stop()
 
 
 def check_item_name(name: str) -> str:

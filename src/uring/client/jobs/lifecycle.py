@@ -90,13 +90,10 @@ class Service:
             if self._is_running and not self._is_stopping:
                 raise RuntimeError(f"{self.name!r} is already running; call stop() first")
             self._serving, self._waiter, self._is_stopping = None, None, False
-        state = self._context.state
-        self._job, job.is_stopping, state.workers[self] = job, self._is_stopping, None
-        state.failures.pop(self._title, None)
-        self._failures = state.failures
+        self._job = job
+        job.is_stopping = self._is_stopping
         time_travel.workers[self] = self._runtime.threadsafe()
-        if waiter := waiter or state.shared(Waiter).get(None):
-            waiter.add(self)
+        self._register(waiter)
 
         def ended() -> None:
             job.stalls.close()
@@ -104,6 +101,15 @@ class Service:
 
         self._serving = self._runtime.start(serve(job), ended)
         self._ended()  # in Twisted, it may have ended already
+
+    def _register(self, waiter: Waiter | None) -> None:
+        """Become known to the client's ``close``, ``health`` and ``run_schedules``."""
+        state = self._context.state
+        state.workers[self] = None
+        state.failures.pop(self._title, None)
+        self._failures = state.failures
+        if waiter := waiter or state.shared(Waiter).get(None):
+            waiter.add(self)
 
     async def _run(self, start: Callable[[Waiter], None]) -> None:
         waiter = Waiter(self._context)

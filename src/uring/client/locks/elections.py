@@ -23,6 +23,7 @@ from uring.runtime.base import Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+    from uring.client.jobs.background import BackgroundWorker
 
 
 @frozen
@@ -92,6 +93,7 @@ class Election:
     _running: Task[None] | None = field(default=None, init=False)
     _candidacy: Leadership | None = field(default=None, init=False)
     _is_stopping: bool = field(default=False, init=False)
+    _background: BackgroundWorker | None = field(default=None, init=False)
 
     def campaign(self, value: Value, wait: float | timedelta | None = None) -> Leadership:
         """Return a :class:`Leadership`, a context manager that waits until this process is elected.
@@ -122,23 +124,61 @@ class Election:
         runtime = self._context.runtime
         runtime.check_work(lead)
         value = process_name() if value is None else check_value(value)
+        self._check_idle()
+        with runtime.stopped_by_sigterm(self.stop):
+            await self._serve(lead, value)
+
+    def start(
+        self, lead: Callable[[Leadership], Awaitable[Any]], value: Value | None = None
+    ) -> None:
+        """Like :meth:`run`, but return immediately and campaign in the background.
+
+        This continues until you call :meth:`stop` or close the client.  While no node is reachable,
+        the client keeps trying.  An error that ends the worker is logged, and reported by
+        ``client.health()``.
+        """
+        from uring.client.jobs.background import BackgroundWorker
+
+        self._context.runtime.check_work(lead)
+        published = process_name() if value is None else check_value(value)
+        if self._background is None or not self._background.is_active:
+            self._check_idle()
+
+        async def serve() -> None:
+            self._is_stopping = False  # an earlier stop() does not apply to this call
+            await self._serve(lead, published)
+
+        title = f"the election {self.name!r}"
+        worker = BackgroundWorker(self._context, title, serve, self._interrupt)
+        worker.begin(self._background)
+        self._background = worker
+
+    def _check_idle(self) -> None:
         if self._running is not None and not self._running.is_done:
             raise RuntimeError("this object is in use; call client.election() again")
-        with runtime.stopped_by_sigterm(self.stop):
-            self._context.state.workers[self] = None
-            running = self._running = runtime.start(self._campaign_again(lead, value))
-            try:
-                await running.wait()
-            except runtime.Cancelled:
-                self.stop()
-                await runtime.start(running.wait()).finish()
-                raise
-            finally:
-                self._is_stopping = False
+
+    async def _serve(self, lead: Callable[[Leadership], Any], value: Value) -> None:
+        runtime = self._context.runtime
+        self._context.state.workers[self] = None
+        running = self._running = runtime.start(self._campaign_again(lead, value))
+        try:
+            await running.wait()
+        except runtime.Cancelled:
+            self._interrupt()
+            await runtime.start(running.wait()).finish()
+            raise
+        finally:
+            self._is_stopping = False
         running.result()
 
     def stop(self) -> None:
         """Make :meth:`run` resign and return."""
+        if self._background is not None and self._background.is_active:
+            self._background.stop()
+        else:
+            self._interrupt()
+
+    def _interrupt(self) -> None:
         self._is_stopping, candidacy = True, self._candidacy
         if candidacy is not None and candidacy.token:
             candidacy._step_down()

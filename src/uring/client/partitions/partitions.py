@@ -28,6 +28,7 @@ from uring.runtime.base import Cancellable, Condition, Runtime, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context
+    from uring.client.jobs.background import BackgroundWorker
 
 HURRY_SECONDS = 2.0
 """If a worker is cancelled while it is leaving, it gets this long to hand over its partitions."""
@@ -82,6 +83,7 @@ class Partitions:
     """Partitions that the iteration has not yielded yet."""
     _is_stopping: bool = field(default=False, init=False)
     _exit: SystemExit | None = field(default=None, init=False)
+    _background: BackgroundWorker | None = field(default=None, init=False)
 
     def __attrs_post_init__(self) -> None:
         self._runtime = self._context.runtime
@@ -214,7 +216,7 @@ class Partitions:
 
     async def _leave(self) -> None:
         assert self._membership and self._joining and self._followed
-        self.stop()
+        self._interrupt()
         self._followed.stop()
         self._joining.cancel()
         self._problems.joining.resolve()
@@ -260,12 +262,17 @@ class Partitions:
 
         Any iteration over this object ends too.
         """
+        if self._background is not None:
+            self._background.stop()
+        self._interrupt()
+
+    def _interrupt(self) -> None:
         self._is_stopping = True
         self._changed.notify()
 
     def _stop_and_exit(self, error: SystemExit) -> None:
         self._exit = error
-        self.stop()
+        self._interrupt()
 
     async def drain(self, timeout: float | timedelta | None = None) -> bool:
         """Hand this worker's partitions over to other workers.
@@ -316,6 +323,28 @@ class Partitions:
         self._runtime.check_work(work)
         with self._runtime.stopped_by_sigterm(self.stop):
             await self._run(partial(self._runtime.call_work, work), stop_within)
+
+    def start(
+        self,
+        work: Callable[[Partition], Awaitable[Any]],
+        stop_within: float | timedelta | None = None,
+    ) -> None:
+        """Like :meth:`run`, but return immediately and work in the background.
+
+        This continues until you call :meth:`stop` or close the client.  While no node is reachable,
+        the client keeps trying.  An error that ends the worker is logged, and reported by
+        ``client.health()``.
+        """
+        from uring.client.jobs.background import BackgroundWorker
+
+        self._runtime.check_work(work)
+        stop_within = check_timeout("stop_within", stop_within)
+        if self._joining is not None or self._background is not None:
+            raise RuntimeError("this object is in use; call client.partitions() again")
+        serve = partial(self._run, partial(self._runtime.call_work, work), stop_within)
+        title = f"the partitions {self.name!r}"
+        self._background = BackgroundWorker(self._context, title, serve, self._interrupt)
+        self._background.begin()
 
     async def _run(
         self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | timedelta | None

@@ -329,6 +329,15 @@ class Election(Facade, core="uring.client.locks.elections.Election"):
         """
         self._wait(self._core.run, lead, value)
 
+    def start(self, lead: Callable[[Leadership], Any], value: Value | None = None) -> None:
+        """Like :meth:`run`, but return immediately and campaign in the background.
+
+        This continues until you call :meth:`stop` or close the client.  While no node is reachable,
+        the client keeps trying.  An error that ends the worker is logged, and reported by
+        ``client.health()``.
+        """
+        self._call(self._core.start, lead, value)
+
     def stop(self) -> None:
         """Make :meth:`run` resign and return."""
         self._call(self._core.stop)
@@ -602,6 +611,17 @@ class Partitions(Facade, core="uring.client.partitions.partitions.Partitions"):
         """
         self._wait(self._core.run, work, stop_within)
 
+    def start(
+        self, work: Callable[[Partition], Any], stop_within: float | timedelta | None = None
+    ) -> None:
+        """Like :meth:`run`, but return immediately and work in the background.
+
+        This continues until you call :meth:`stop` or close the client.  While no node is reachable,
+        the client keeps trying.  An error that ends the worker is logged, and reported by
+        ``client.health()``.
+        """
+        self._call(self._core.start, work, stop_within)
+
 
 class Assignment(Facade, Generic[Data], core="uring.client.assignments.assignment.Assignment"):
     """An item that this worker owns, passed to the ``work`` function of :meth:`Assignments.run`.
@@ -776,6 +796,21 @@ class Assignments(Facade, Generic[Data], core="uring.client.assignments.assignme
             blocking client, and 50,000 in asyncio and Twisted.
         """
         self._wait(self._core.run, work, stop_within, max_items=max_items)
+
+    def start(
+        self,
+        work: Callable[[Assignment[Data]], Any],
+        stop_within: float | timedelta | None = None,
+        *,
+        max_items: int | None = None,
+    ) -> None:
+        """Like :meth:`run`, but return immediately and work in the background.
+
+        This continues until you call :meth:`stop` or close the client.  While no node is reachable,
+        the client keeps trying.  An error that ends the worker is logged, and reported by
+        ``client.health()``.
+        """
+        self._call(self._core.start, work, stop_within, max_items=max_items)
 
     def stop(self) -> None:
         """Make :meth:`run` stop all work, hand the items over to other workers, and return."""
@@ -2072,11 +2107,11 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         return self._call(self._core.timers, name, ttl=ttl, keep=keep, data_type=data_type)
 
     def run_schedules(self) -> None:
-        """Wait until all schedules and timer sets running in the background have stopped.
+        """Wait until all workers that were started with ``start()`` have stopped.
 
-        Call this after their ``start()`` methods to keep the process alive.  On SIGTERM, running
-        jobs are allowed to finish.  If this call is cancelled or you press Ctrl-C, the jobs are
-        interrupted instead, and other processes retry them.
+        This covers schedules, timers, assignments, partitions and elections.  Call it to keep the
+        process alive.  On SIGTERM, running jobs are allowed to finish.  If this call is cancelled
+        or you press Ctrl-C, the jobs are interrupted instead, and other processes retry them.
         """
         self._wait(self._core.run_schedules)
 
@@ -2142,6 +2177,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         /,
         count: int = 256,
         *,
+        worker: str | None = None,
         name: str | None = None,
         grace: float | timedelta = 30.0,
         ttl: float | timedelta = TTL_SECONDS,
@@ -2168,6 +2204,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             self._core.assignments,
             assignments,
             count,
+            worker=worker,
             name=name,
             grace=grace,
             ttl=ttl,
@@ -2185,6 +2222,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
         /,
         count: int | None = None,
         *,
+        worker: str | None = None,
         name: str | None = None,
         grace: float | timedelta = 30.0,
         ttl: float | timedelta = TTL_SECONDS,
@@ -2203,7 +2241,8 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
 
         :param partitions: The name of the partition set.
         :param count: The number of partitions.  It is used only if the set does not exist yet.
-        :param name: This worker's name.  A named worker keeps its partitions across a restart.
+        :param worker: This worker's name.  A named worker keeps its partitions across a restart.
+        :param name: An older alias for ``worker``.
         :param grace: How many seconds a named worker's partitions stay reserved after it stops
             gracefully.  If it has not restarted by then, they move to other workers.
         :param ttl: If this worker's machine fails, its partitions move to other workers after this
@@ -2226,6 +2265,7 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
             self._core.partitions,
             partitions,
             count,
+            worker=worker,
             name=name,
             grace=grace,
             ttl=ttl,

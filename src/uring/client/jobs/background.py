@@ -1,0 +1,81 @@
+"""Runs a worker for partitions, items or an election in the background, beside the jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Hashable
+from typing import TYPE_CHECKING
+
+from uring.client.errors import RETRY_SECONDS, is_transient
+from uring.client.jobs.lifecycle import Service
+from uring.errors import DiskFull, UringError
+from uring.runtime.base import Condition
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+class BackgroundWorker(Service):
+    """Awaits ``serve()``, which ends after ``interrupt()``, and reports it as a schedule is.
+
+    Nobody waits for its errors, so it keeps trying while the cluster is unavailable.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        title: str,
+        serve: Callable[[], Awaitable[None]],
+        interrupt: Callable[[], None],
+    ) -> None:
+        super().__init__(context)
+        self._description = title
+        self._serve = serve
+        self._interrupt = interrupt
+        self._changed = Condition(self._runtime)
+        self._loop: Hashable = None
+        self._is_serving = False
+
+    @property
+    def _title(self) -> str:
+        return self._description
+
+    @property
+    def is_active(self) -> bool:
+        """Whether it is running in this process, rather than in the parent of a fork."""
+        return self._is_running and not self._runtime.has_ended(self._loop)
+
+    def begin(self, previous: BackgroundWorker | None = None) -> None:
+        """Start to serve once ``previous``, the object's earlier worker, has finished stopping."""
+        if previous is not None and not previous.is_active:
+            previous = None
+        if previous is not None and not previous.is_stopping:
+            raise RuntimeError(f"{self._title} is already running; call stop() first")
+        self._loop = self._runtime.current_loop()
+        self._register(None)
+        self._serving = self._runtime.start(self._keep_trying(previous), self._ended)
+        self._ended()  # in Twisted, it may have ended already
+
+    def _wake(self) -> None:
+        self._changed.notify()
+        if self._is_serving:
+            self._interrupt()
+
+    async def _keep_trying(self, previous: BackgroundWorker | None) -> None:
+        if previous is not None:
+            await previous._until_stopped()
+        has_warned = False
+        while not self._is_stopping:
+            self._is_serving = True
+            try:
+                await self._serve()
+                return
+            except UringError as error:
+                if not is_transient(error) and not isinstance(error, DiskFull):
+                    raise
+                if not has_warned:
+                    has_warned = True
+                    text = "cannot serve {name} yet, will retry: {error}"
+                    self._runtime.log.warn(text, name=self._title, error=error)
+            finally:
+                self._is_serving = False
+            await self._changed.until(lambda: self._is_stopping, RETRY_SECONDS)
