@@ -138,6 +138,7 @@ class HandWrittenTests(SynchronousTestCase):
             f"{module.__name__}.{name}": getattr(module, name)
             for module in map(import_module, MODULES)
             for name in module.__all__
+            if name not in vars(import_module("uring.errors"))  # which is described as a whole
         }
         public |= {
             f"uring.client.errors.{name}": value

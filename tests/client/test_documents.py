@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import uring.client.asyncio
 import uring.client.sync
 from tests.client import generate_sync
-from uring.client import Client, Lock, WebSocketSession
+from uring.client import Client, Lock, WebSocketSession, public_errors
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = ("python-client.md", "recipes.md", "schedules.md", "partitions.md", "assignments.md")
@@ -22,6 +22,7 @@ class CompletenessTests(SynchronousTestCase):
         names = {*uring.client.asyncio.__all__, *uring.client.sync.__all__}
         for kind in (Client, Lock, WebSocketSession):
             names |= {name for name, _ in inspect.getmembers(kind) if not name.startswith("_")}
+        names -= {*vars(public_errors)}  # errors.md lists them by their codes
         names -= {"drop", "send", "text_received", "connection_lost"}
         self.assertEqual(
             [name for name in sorted(names) if not re.search(rf"\b{name}\b", text)], []

@@ -13,7 +13,7 @@ PROGRAM = """
 from typing import Any, assert_type
 
 import uring.client.asyncio
-from uring.client.sync import Client, Run, Settings, compare
+from uring.client.sync import Client, Run, Settings, Unavailable, compare
 
 client, waiting = Client(), uring.client.asyncio.Client()
 assert_type(client.settings("a/", decode=int)["b"], int)
@@ -21,6 +21,8 @@ assert_type(client.settings("a/", decode=int).start().get("b"), int | None)
 assert_type(waiting.settings("a/", decode=float).snapshot()["b"], float)
 assert_type(client.settings("a/")["b"], Any)
 untyped: Settings = client.settings("a/")
+assert_type(Unavailable("down").definite, bool)
+assert_type(uring.client.asyncio.NotFound("a").definite, bool)
 compare("a", "version", 1, "<")
 compare("a", "valeu", "b")  # type: ignore[arg-type]
 compare("a", "value", "b", "==")  # type: ignore[arg-type]

@@ -7,8 +7,8 @@ For example::
     async with Client("127.0.0.1:8081") as client, client.lock("account-7") as lock:
         await lock.put("balance/7", "100")
 
-A failed call raises an exception from :mod:`uring.errors`.  If the exception's ``definite``
-attribute is False, the call may still take effect.
+A failed call raises a ``UringError``, which each of these modules offers with its subclasses.  If
+the exception's ``definite`` attribute is False, the call may still take effect.
 
 Start with ``base.py``, which defines the methods that all three clients share.
 """
@@ -33,6 +33,19 @@ _MODULES = {
     "partitions.owner_lookup": ("Owner",),
     "partitions.partition": ("Partition",),
     "partitions.partitions": ("Partitions",),
+    "public_errors": (
+        *("BadRequest", "CertificateExpired", "CertificateNotValidYet", "CertificateRefused"),
+        *("Compacted", "Conflict", "DiskFull", "Forbidden"),
+        *("FutureRevision", "IdempotencyKeyReused", "InternalError", "InvalidType"),
+        *("InvalidValue", "MethodNotAllowed", "NoLeader", "NotFound"),
+        *("NotLeader", "NotMember", "NotSupported", "OutcomeUnknown"),
+        *("Overloaded", "OwnCertificateExpired", "PathTooLong", "PreconditionFailed"),
+        *("ProtocolError", "StampExpired", "StillLearning", "TlsFailed"),
+        *("TlsNotSpoken", "TlsRequired", "TooLarge", "TooManyFailures"),
+        *("Unauthorized", "Unavailable", "UnknownMethod", "Unreachable"),
+        *("UnsupportedEncoding", "UpgradeRequired", "UringError", "WrongCertificate"),
+        *("WrongHost",),
+    ),
     "jobs.retry_options": ("GiveUp", "Snooze"),
     "rate_limits.errors": ("RateLimited",),
     "rate_limits.rate_limit": ("RateLimit",),

@@ -27,6 +27,7 @@ from uring.client.locks.lock import Lock as Lock
 from uring.client.partitions.owner_lookup import Owner as Owner
 from uring.client.partitions.partition import Partition as Partition
 from uring.client.partitions.partitions import Partitions as Partitions
+from uring.client.public_errors import *  # noqa: F403
 from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.rate_limits.rate_limit import RateLimit as RateLimit
 from uring.client.results import Item as Item

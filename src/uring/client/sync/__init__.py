@@ -68,6 +68,7 @@ if TYPE_CHECKING:
     from uring.client import delete_op as delete_op
     from uring.client import get_op as get_op
     from uring.client import put_op as put_op
+    from uring.client.public_errors import *  # noqa: F403
 
 if not TYPE_CHECKING:  # which would take every name for a valid one
     __all__ = sorted({*uring.client.__all__} - {"Subscription", "WebSocketSession"})
