@@ -47,8 +47,8 @@ PACKAGES: dict[str, str] = {
     "cli": """auth.tokens batching client diagnosis errors etcd_engine.address etcd_engine.grpc
         etcd_protocol inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
         peers.certificate_names recipes runtime server store""",
-    "testing": "client engine errors server",
-    "testbed": "client errors runtime testing",
+    "testbed": "client engine errors runtime server",
+    "testing": "testbed",
     "pytest_plugin": "client testbed",
     "integrations": "batching client errors inputs recipes runtime testbed testing",
     "database": "integrations",

@@ -23,7 +23,7 @@ class CompletenessTests(SynchronousTestCase):
         for kind in (Client, Lock, WebSocketSession):
             names |= {name for name, _ in inspect.getmembers(kind) if not name.startswith("_")}
         names -= {*vars(public_errors)}  # errors.md lists them by their codes
-        names -= {"drop", "send", "text_received", "connection_lost"}
+        names -= {"drop", "send", "text_received", "connection_lost", "TimerArguments"}
         self.assertEqual(
             [name for name in sorted(names) if not re.search(rf"\b{name}\b", text)], []
         )

@@ -38,12 +38,13 @@ class Shop:
         return 1
 
 
-async def job(run: Run) -> None: ...
+def job(run: Run) -> Shop:
+    return Shop()
 
 
 client.schedule("a", every=1).start(lambda run: run.put("a", run.to_thread(str, 1)))
-client.schedule("a", every=1).start(job)  # type: ignore[arg-type]
-client.timers("a").run(job)  # type: ignore[arg-type]
+client.schedule("a", every=1).start(job)
+client.timers("a").run(job)
 
 
 async def main() -> None:

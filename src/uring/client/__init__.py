@@ -56,7 +56,7 @@ _MODULES = {
     "jobs.run": ("Run",),
     "jobs.schedules.schedule": ("Schedule",),
     "live_settings": ("Settings",),
-    "jobs.timers.records": ("Timer",),
+    "jobs.timers.records": ("Timer", "TimerArguments"),
     "jobs.timers.timer_run": ("TimerRun",),
     "jobs.timers.timers": ("Timers",),
     "transactions": ("compare", "delete_op", "get_op", "put_op"),

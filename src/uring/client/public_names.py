@@ -14,6 +14,7 @@ from uring.client.jobs.retry_options import Snooze as Snooze
 from uring.client.jobs.run import Run as Run
 from uring.client.jobs.schedules.schedule import Schedule as Schedule
 from uring.client.jobs.timers.records import Timer as Timer
+from uring.client.jobs.timers.records import TimerArguments as TimerArguments
 from uring.client.jobs.timers.timer_run import TimerRun as TimerRun
 from uring.client.jobs.timers.timers import Timers as Timers
 from uring.client.live_settings import Settings as Settings

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.task import react
 from twisted.internet.threads import deferToThread
 
-from uring.testing import TestingNode, start_node
+from uring.testbed.in_process import TestingNode, start_node
 
 
 async def serve(reactor: Any) -> None:

@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from uring.client import Snooze as Snooze
     from uring.client import Swap as Swap
     from uring.client import Timer as Timer
+    from uring.client import TimerArguments as TimerArguments
     from uring.client import TxnResult as TxnResult
     from uring.client import compare as compare
     from uring.client import delete_op as delete_op

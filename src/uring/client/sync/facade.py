@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sized
+from collections.abc import Callable, Iterator
 from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any, ClassVar, TypeAlias
 from weakref import WeakValueDictionary
@@ -11,8 +11,11 @@ from uring.runtime import sigterm
 from uring.runtime.selector_loop import SelectorLoop
 from uring.runtime.threaded import process_loop, run, start
 
-JobResult: TypeAlias = float | Sized | None
-"""The return type of a blocking job.  It makes type checkers reject ``async def`` jobs."""
+JobResult: TypeAlias = object
+"""The return type of a blocking job, whose result is ignored.
+
+No type means "anything but a coroutine", so an ``async def`` job is rejected only when it starts.
+"""
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})
 _ENDING = _RELEASING | {"close"}

@@ -12,6 +12,7 @@ Start with ``schedules.py``, which registers the jobs that ``manage.py uring_wor
 database logic is in ``uring.integrations.sql``, and ``backend.py`` adapts it to Django.
 """
 
+from uring.client.jobs.timers.records import TimerArguments
 from uring.integrations.django.assignment_sets import AssignmentSet, OwnedItem, assignments
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client
@@ -20,10 +21,17 @@ from uring.integrations.django.locks import atomic_lock
 from uring.integrations.django.outbox import backlog, start_relay
 from uring.integrations.django.schedules import schedule
 from uring.integrations.django.timer_sets import TimerSet, timers
+from uring.integrations.sql.item_service import AssignmentOptions, ItemHandlerOptions
+from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 
 __all__ = [
+    "AssignmentOptions",
     "AssignmentSet",
+    "HandlerOptions",
+    "ItemHandlerOptions",
     "OwnedItem",
+    "ScheduleOptions",
+    "TimerArguments",
     "TimerSet",
     "assignments",
     "atomic_lock",

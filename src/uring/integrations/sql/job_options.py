@@ -27,12 +27,16 @@ class _RetryOptions(TypedDict, total=False):
 
 
 class HandlerOptions(_RetryOptions, total=False):
+    """The options of a timer set's ``handler``, as for :meth:`uring.client.Timers.run`."""
+
     concurrency: int
     per_key: int | None
     rate_limit: RateLimit | sync.RateLimit | Callable[[Any], object] | None
 
 
 class ScheduleOptions(_RetryOptions, total=False):
+    """The options of ``schedule``, as for :meth:`uring.client.Client.schedule`."""
+
     every: float | timedelta
     zone: str | ZoneInfo
     missed: Literal["all", "last", "none"]

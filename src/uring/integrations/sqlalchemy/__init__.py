@@ -13,18 +13,26 @@ Start with ``blocking.py``.  Both ``blocking.py`` and ``asyncio.py`` wrap the bl
 ``core.py``.  The asyncio version runs that code in a greenlet, as SQLAlchemy itself does.
 """
 
+from uring.client.jobs.timers.records import TimerArguments
+from uring.integrations.sql.item_service import AssignmentOptions, ItemHandlerOptions
+from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sqlalchemy.asyncio import AsyncDatabase, AsyncTimerSet
 from uring.integrations.sqlalchemy.asyncio_items import AsyncAssignmentSet, AsyncOwnedItem
 from uring.integrations.sqlalchemy.blocking import Database, TimerSet
 from uring.integrations.sqlalchemy.blocking_items import AssignmentSet, OwnedItem
 
 __all__ = [
+    "AssignmentOptions",
     "AssignmentSet",
     "AsyncAssignmentSet",
     "AsyncDatabase",
     "AsyncOwnedItem",
     "AsyncTimerSet",
     "Database",
+    "HandlerOptions",
+    "ItemHandlerOptions",
     "OwnedItem",
+    "ScheduleOptions",
+    "TimerArguments",
     "TimerSet",
 ]

@@ -46,6 +46,8 @@ def check_concurrency_key(key: Any) -> str | None:
 
 
 class TimerArguments(TypedDict, Generic[Data], total=False):
+    """The keyword arguments of ``Timers.set``, which ``set_many`` takes for each timer."""
+
     after: float | timedelta | None
     at: datetime | None
     cron: str | None

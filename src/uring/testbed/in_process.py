@@ -1,0 +1,141 @@
+"""Runs a uring node inside the test process; see :mod:`uring.testing`."""
+
+from __future__ import annotations
+
+import os
+import socket
+import sys
+import time
+from collections.abc import Coroutine, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from tempfile import TemporaryDirectory
+from threading import Thread
+from typing import Any, TypeVar
+
+from attrs import define, field
+from twisted.internet.defer import Deferred
+from twisted.internet.threads import blockingCallFromThread
+
+from uring.client.endpoint_override import redirected_to
+from uring.engine.interface import Engine
+from uring.server.embedded import EmbeddedNode
+
+T = TypeVar("T")
+_HOST = "127.0.0.1"
+_MEMORY = "/dev/shm"
+"""A directory on Linux whose files are in memory."""
+
+
+@define(eq=False)
+class TestingNode:
+    """A node that runs in the test process, from :func:`start_node` or :func:`running_node`.
+
+    :ivar endpoint: The ``host:port`` for uring clients and the dashboard.
+    :ivar etcd: The ``host:port`` for etcd clients.
+    """
+
+    endpoint: str
+    etcd: str
+    _service: EmbeddedNode
+    _directory: TemporaryDirectory[str]
+    _ports: ExitStack = field(factory=ExitStack)
+    _redirection: ExitStack = field(factory=ExitStack, init=False)
+
+    __test__ = False
+    """This keeps pytest from looking for tests in a class with such a name."""
+
+    @property
+    def engine(self) -> Engine:
+        """The node's storage engine, for tests of uring itself."""
+        return self._service.engine
+
+    async def suspend(self) -> None:
+        """Stop the node until :meth:`resume` is called, keeping its data."""
+        await self._service.stopService()
+
+    async def resume(self) -> None:
+        """Restart a suspended node at the same addresses, and wait until it is ready."""
+        self._service.startService()
+        await self._service.wait_until_ready()
+
+    async def stop(self) -> None:
+        """Stop the node, and delete its data."""
+        self._redirection.close()
+        await self._service.stopService()
+        self._ports.close()
+        self._directory.cleanup()
+
+
+async def start_node(*options: str) -> TestingNode:
+    """Start an empty node in the running Twisted reactor, and return it once it is ready.
+
+    ``options`` are extra command-line options for the node.  A ``Client()`` without endpoints uses
+    this node until you call :meth:`TestingNode.stop`.
+    """
+    node = await _start(options)
+    node._redirection.enter_context(redirected_to(node.endpoint))
+    return node
+
+
+async def _start(options: tuple[str, ...]) -> TestingNode:
+    directory = TemporaryDirectory(
+        prefix="uring-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None
+    )
+    with ExitStack() as ports:
+        endpoint, etcd = _reserve_address(ports), _reserve_address(ports)
+        if sys.platform != "linux":  # other systems let no second socket bind such a port
+            ports.close()
+        service = EmbeddedNode(
+            "--bootstrap",
+            f"--endpoint={endpoint}",
+            f"--etcd={etcd}",
+            f"--data-dir={directory.name}/data",
+            "--journal-mb=16",
+            "--disk-reserve-mb=0",
+            *options,
+        )
+        service.startService()
+        await service.wait_until_ready()
+        return TestingNode(endpoint, etcd, service, directory, ports.pop_all())
+
+
+def _reserve_address(ports: ExitStack) -> str:
+    """Return a free address, which the system gives to nobody else until ``ports`` is closed.
+
+    Otherwise, tests in other processes could get it before the node listens, or while it is
+    suspended.
+    """
+    reserved = ports.enter_context(socket.socket())
+    reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reserved.bind((_HOST, 0))
+    return f"{_HOST}:{reserved.getsockname()[1]}"
+
+
+@contextmanager
+def running_node(*options: str) -> Iterator[TestingNode]:
+    """Run an empty node in a background thread for the duration of a ``with`` block.
+
+    Yields a :class:`TestingNode`.  Inside the block, a ``Client()`` without endpoints uses that
+    node.  ``options`` are extra command-line options for the node.
+
+    Twisted's reactor keeps running in that thread until the process exits.  Tests that run the
+    reactor themselves must use :func:`start_node` instead.
+    """
+    from twisted.internet import reactor as imported
+
+    reactor: Any = imported
+    if not reactor.running:
+        # Under freezegun, time.time() depends on the caller, so that some timers never fire.
+        reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
+        Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True).start()
+
+    def wait_for(coroutine: Coroutine[Any, Any, T]) -> T:
+        return blockingCallFromThread(reactor, Deferred.fromCoroutine, coroutine)  # type: ignore[arg-type]
+
+    node = wait_for(_start(options))
+    try:
+        with redirected_to(node.endpoint):  # in this thread, because clients wait for the node
+            yield node
+    finally:
+        wait_for(node.stop())
