@@ -4,6 +4,8 @@ Warnings are errors, so a link that leads nowhere ends the build.
 """
 
 import re
+from pathlib import Path
+from runpy import run_path
 
 from pygments.lexers.special import TextLexer
 from sphinx.application import Sphinx
@@ -54,8 +56,15 @@ def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
             source[0] += f"\n```{{toctree}}\n:caption: {caption}\n:hidden:\n\n{pages}\n```\n"
 
 
+def order_members(app: Sphinx, name: str, source: list[str]) -> None:
+    if name == "reference/python-api":
+        module = run_path(str(Path(__file__).with_name("member_order.py")))
+        source[0] = module["with_ordered_members"](source[0])
+
+
 def setup(app: Sphinx) -> None:
     # Pygments has no lexer for HAProxy.  The tests find its block in the manual by this name.
     app.add_lexer("haproxy", TextLexer)
     app.connect("source-read", add_navigation)
+    app.connect("source-read", order_members)
     app.connect("autodoc-process-signature", qualify_classes)

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import uring.client.asyncio
 import uring.client.sync
+from docs.member_order import ordered_members, with_ordered_members
 from tests.client import generate_sync
 from uring.client import Client, Lock, WebSocketSession, public_errors
 
@@ -27,6 +28,19 @@ class CompletenessTests(SynchronousTestCase):
         self.assertEqual(
             [name for name in sorted(names) if not re.search(rf"\b{name}\b", text)], []
         )
+
+    def test_administration_and_aliases_come_last_and_nothing_is_lost(self):
+        page = with_ordered_members((DOCS / "reference" / "python-api.md").read_text("utf-8"))
+        for kind in (Client, uring.client.sync.Client):
+            names = ordered_members(kind)
+            self.assertIn(", ".join(names), page)
+            self.assertEqual(set(names), {it for it in dir(kind) if it[0] != "_"} - {"reactor"})
+            expected = ["timers", "put", "add_member", "backup", "store"]
+            self.assertEqual([name for name in names if name in expected], expected)
+
+    def test_the_internals_of_a_partition_are_left_out(self):
+        for name in ("give_up", "was_offered", "next"):
+            self.assertIn(":meta private:", getattr(uring.client.sync.Partition, name).__doc__)
 
     def test_blocking_classes(self):
         """They are up to date: otherwise, run ``python -m tests.client.generate_sync``."""

@@ -53,7 +53,10 @@ class Partition(FencedKey):
     """Called, perhaps repeatedly, when the partition is lost and its work has ended."""
     _problems: WorkerProblems
     was_offered: bool = False
-    """Whether the previous owner gave up the partition because ``work`` kept failing."""
+    """Whether the previous owner gave up the partition because ``work`` kept failing.
+
+    :meta private:
+    """
     _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
     """Called with the number of the partition, and whether its work fails again and again."""
     _meter: LoadMeter | None = None
@@ -64,7 +67,10 @@ class Partition(FencedKey):
     If None, the process is never killed.
     """
     next: str | None = field(default=None, init=False)
-    """The name of the partition's next owner, if known."""
+    """The name of the partition's next owner, if known.
+
+    :meta private:
+    """
     _has_failed: bool = field(default=False, init=False)
     _runs: int = field(default=0, init=False)
     _limit: ExitStack = field(factory=ExitStack, init=False)
@@ -120,7 +126,10 @@ class Partition(FencedKey):
             self._meter.add(float(amount))
 
     def stop(self, next_: str | None, reason: str = "it is moving to another worker") -> None:
-        """Cancel the partition's work, so that it can move to the worker ``next_``.  Internal."""
+        """Cancel the partition's work, so that it can move to the worker ``next_``.
+
+        :meta private:
+        """
         self.next = next_
         self._lose(reason)
 
@@ -128,6 +137,8 @@ class Partition(FencedKey):
         """Stop working on the partition, and offer it to another worker.
 
         :meth:`Partitions.run` calls this automatically when the work fails five times in a row.
+
+        :meta private:
         """
         self._has_failed = True
         self._lose("its work failed")
@@ -143,7 +154,10 @@ class Partition(FencedKey):
             self._problems.failing.report(self, f"{self.title}: {error}")
 
     def release_op(self) -> dict[str, Any]:
-        """Return the transaction operation that marks this partition as released.  Internal."""
+        """Return the transaction operation that marks this partition as released.
+
+        :meta private:
+        """
         value = {"count": self.count, "next": self.next, "released": True}
         text = msgspec.json.encode({**value, "failed": self._has_failed}).decode()
         return put_op(self.key, text)

@@ -444,7 +444,10 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def was_offered(self) -> bool:
-        """Whether the previous owner gave up the partition because ``work`` kept failing."""
+        """Whether the previous owner gave up the partition because ``work`` kept failing.
+
+        :meta private:
+        """
         return self._get(lambda: self._core.was_offered)
 
     @property
@@ -457,7 +460,10 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
 
     @property
     def next(self) -> str | None:
-        """The name of the partition's next owner, if known."""
+        """The name of the partition's next owner, if known.
+
+        :meta private:
+        """
         return self._get(lambda: self._core.next)
 
     def add_load(self, amount: float = 1) -> None:
@@ -475,6 +481,8 @@ class Partition(Facade, core="uring.client.partitions.partition.Partition"):
         """Stop working on the partition, and offer it to another worker.
 
         :meth:`Partitions.run` calls this automatically when the work fails five times in a row.
+
+        :meta private:
         """
         self._call(self._core.give_up)
 
