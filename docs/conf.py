@@ -45,6 +45,9 @@ def qualify_classes(
     arguments = arguments and re.sub(
         r"(?<![\w.])Client\b", "~uring.client.asyncio.Client", arguments
     )
+    arguments = arguments and re.sub(
+        r"(?<![\w.])Assignments\b", rf"~{module}.Assignments", arguments
+    )
     return arguments, result and re.sub(r"(?<![\w.])(Lock|Settings)\b", rf"~{module}.\1", result)
 
 

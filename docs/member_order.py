@@ -24,9 +24,14 @@ def ordered_members(client: type) -> list[str]:
 
 
 def with_ordered_members(page: str) -> str:
-    """Give each client that is documented with its inherited members an explicit list of them."""
+    """List the members of each client one by one, because autodoc sorts inherited ones by name."""
 
-    def add_list(found: re.Match[str]) -> str:
-        return f"{found[0]}   :members: {', '.join(ordered_members(resolve_name(found[1])))}\n"
+    def list_members(found: re.Match[str]) -> str:
+        client = resolve_name(found[1])
+        lines = [f"autoclass:: {found[1]}", "   :no-members:", ""]
+        for name in ordered_members(client):
+            kind = "property" if isinstance(getattr(client, name), property) else "method"
+            lines.append(f"   .. auto{kind}:: {name}")
+        return "\n".join([*lines, "", ""])
 
-    return re.sub(r"autoclass:: (\S+\.Client)\n   :inherited-members:\n", add_list, page)
+    return re.sub(r"autoclass:: (\S+\.Client)\n   :inherited-members:\n", list_members, page)

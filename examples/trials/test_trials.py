@@ -8,7 +8,7 @@ from fastapi.testclient import TestClient
 from trials.app import app
 from trials.database import DATA, create_tables
 
-from uring.testbed.node import UringNode
+from uring.testing import UringNode
 
 ACME = {"name": "acme", "report_at": "08:00", "zone": "Asia/Tokyo"}
 

@@ -33,7 +33,7 @@ class CompletenessTests(SynchronousTestCase):
         page = with_ordered_members((DOCS / "reference" / "python-api.md").read_text("utf-8"))
         for kind in (Client, uring.client.sync.Client):
             names = ordered_members(kind)
-            self.assertIn(", ".join(names), page)
+            self.assertIn(" ".join(names), " ".join(re.findall(r"   \.\. auto\w+:: (\w+)", page)))
             self.assertEqual(set(names), {it for it in dir(kind) if it[0] != "_"} - {"reactor"})
             expected = ["timers", "put", "add_member", "backup", "store"]
             self.assertEqual([name for name in names if name in expected], expected)
