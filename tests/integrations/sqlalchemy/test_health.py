@@ -33,7 +33,7 @@ class BlockingTests(OutboxTestCase):
         answered = Event()
         self.addCleanup(answered.set)
 
-        def hang(backend):
+        def hang(backend, outboxes):
             calls.append(backend)
             answered.wait(WAIT_SECONDS)
             return []

@@ -9,6 +9,7 @@ from unittest import mock
 
 from sqlalchemy import MetaData
 from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.orm import scoped_session
 
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cluster
@@ -18,7 +19,7 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import LockLost
 from uring.client.assignments.assignment import Assignment
 from uring.client.partitions.partitions import Partitions
-from uring.errors import Unavailable
+from uring.errors import Forbidden, Unavailable
 from uring.integrations.sql import outbox_problems, outbox_relay, outbox_sweeper
 from uring.integrations.sql.item_changes import change_items
 from uring.integrations.sql.outbox_table import OutboxTable
@@ -280,6 +281,29 @@ class SqliteWorkerTests(ItemTestCase):
         self.accounts.add(None, "a")
         self.assertEqual(self.assertRaises(SystemExit, self.database.run).code, 3)
 
+    def test_scoped_session_is_that_of_the_transaction(self):
+        scoped = scoped_session(self.sessions)
+        accounts = Database(self.client, scoped, Base.metadata).assignments("accounts")
+
+        @accounts.handler
+        def poll(account):
+            with account.transaction():
+                scoped.add(Effect(text=account.name))
+                scoped.commit()
+                if account.data:
+                    raise ConnectionError
+
+        accounts.run_handler("kept", data=False)
+        self.assertRaises(ConnectionError, accounts.run_handler, "dropped", data=True)
+        self.assertEqual(self.effects(), ["kept"])
+
+    def test_change_that_commits_during_an_outage_arrives_afterwards(self):
+        with self.node.unreachable():
+            self.commit(self.accounts.add, "a", data=1)
+            self.assertEqual(self.database.backlog().size, 1)
+        wait_until(lambda: not self.database.backlog().size)
+        self.assertEqual(self.items(), {"a": 1})
+
     def test_stuck_row_is_reported_until_it_is_relayed(self):
         self.leave_behind(self.accounts.add, "a")
         self.sql("UPDATE uring_item_outbox SET created = created - 60000")
@@ -345,6 +369,18 @@ class AsyncSqliteTests(AsyncTestCase):
         running.cancel()
         await asyncio.wait([running])
         self.assertFalse(account.is_held)
+
+    @in_loop
+    async def test_refused_token_stops_the_worker(self):
+        async def refuse(partitions):
+            raise Forbidden("the token does not cover the partitions")
+
+        @self.accounts.handler
+        async def poll(account): ...
+
+        self.patch(Partitions, "_create", refuse)
+        with self.assertRaises(Forbidden):
+            await self.database.run()
 
     @in_loop
     async def test_run_handler_runs_one_round(self):
