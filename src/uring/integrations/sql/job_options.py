@@ -15,7 +15,7 @@ from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
 from uring.runtime.base import Runtime
 
 if TYPE_CHECKING:
-    from uring.client import RateLimit, sync
+    import uring.client.sync
 
 
 class _RetryOptions(TypedDict, total=False):
@@ -31,7 +31,9 @@ class HandlerOptions(_RetryOptions, total=False):
 
     concurrency: int
     per_key: int | None
-    rate_limit: RateLimit | sync.RateLimit | Callable[[Any], object] | None
+    rate_limit: (
+        uring.client.RateLimit | uring.client.sync.RateLimit | Callable[[Any], object] | None
+    )
 
 
 class ScheduleOptions(_RetryOptions, total=False):
