@@ -97,6 +97,31 @@ class ConversionTests(SynchronousTestCase):
         value = Event(sentAt=datetime(2030, 1, 1, tzinfo=UTC))
         self.assertEqual(self.stored_and_read(value), value)
 
+    def test_field_with_a_serialization_alias_is_read_back(self):
+        class Required(pydantic.BaseModel):
+            sent_by: str = pydantic.Field(serialization_alias="sentBy")
+
+        class WithDefault(pydantic.BaseModel):
+            sent_by: str = pydantic.Field("nobody", serialization_alias="sentBy")
+
+        class Nested(pydantic.BaseModel):
+            events: list[WithDefault]
+
+        event = WithDefault(sent_by="ada")
+        for value in Required(sent_by="ada"), event, Nested(events=[event]):
+            self.assertEqual(self.stored_and_read(value), value)
+
+    def test_field_that_would_be_read_as_its_default_is_rejected(self):
+        class Event(pydantic.BaseModel):
+            sent_by: str = pydantic.Field("nobody", validation_alias="sentBy")
+
+        class Repaired(Event, populate_by_name=True):
+            pass
+
+        error = self.assertRaises(TypeError, DataType(Event).to_json, Event(sentBy="ada"))
+        self.assertIn("populate_by_name=True", str(error))
+        self.assertEqual(self.stored_and_read(Repaired(sentBy="ada")).sent_by, "ada")
+
     def test_value_of_another_type_is_rejected(self):
         for value in (None, 7, {"tenant": 7}, AttrsHook(7), Hook("7"), object()):
             error = self.assertRaises(TypeError, DataType(Hook).to_json, value)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -101,7 +101,27 @@ def _dump_model(value: Any) -> Any:
     if not _is_model(type(value)):
         raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
     msgspec.to_builtins(value.model_dump(), enc_hook=_refuse_secret)
-    return value.model_dump(mode="json", by_alias=True, round_trip=True)
+    # A field is read by its alias, but not by its serialization_alias.
+    reasons = []
+    for by_alias in True, False:
+        plain = value.model_dump(mode="json", by_alias=by_alias, round_trip=True)
+        try:
+            _check_fields_are_read(type(value), plain)
+        except ValueError as error:
+            reasons.append(error)
+        else:
+            return plain
+    raise reasons[0]
+
+
+def _check_fields_are_read(kind: Any, plain: Any) -> None:
+    """pydantic ignores a field under a name that it does not expect, and uses the default."""
+    dump = partial(_load_model(kind, plain).model_dump_json, round_trip=True)
+    if dump(exclude_unset=True) != dump():
+        raise ValueError(
+            "a field would be read back as its default; "
+            "if it has an alias, give its model populate_by_name=True"
+        )
 
 
 def _refuse_secret(value: Any) -> None:
