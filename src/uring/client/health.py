@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 from attrs import frozen
@@ -41,6 +41,17 @@ class Health:
 def check_health(context: Context) -> Health:
     now = context.runtime.seconds()
     return Health(list(dict.fromkeys(it for each in context.states for it in _problems(each, now))))
+
+
+def worker_health(context: Context, health: Callable[[], Health]) -> Health:
+    """Like ``health()``, but also report a worker whose first call has had no response yet.
+
+    Otherwise, a rolling update could replace working processes with ones that cannot connect.
+    """
+    found = health()
+    if found and not any(each.transport.has_reached_cluster for each in context.states):
+        return Health(["the worker has not reached the cluster yet"])
+    return found
 
 
 def _problems(state: LoopState, now: float) -> Iterator[str]:

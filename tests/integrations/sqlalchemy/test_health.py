@@ -5,13 +5,17 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
+from sqlalchemy import MetaData
+
 from contrib.cluster import free_ports
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.support.probes import probe
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.client.sync import Client
 from uring.integrations import health_port
 from uring.integrations.sql import bounded_calls, health
+from uring.integrations.sqlalchemy import Database
 
 
 class BlockingTests(OutboxTestCase):
@@ -61,6 +65,19 @@ class BlockingTests(OutboxTestCase):
         self.database.stop()
         worker.result(WAIT_SECONDS)
         self.assertIsNone(probe(port, "/livez"))
+
+    def test_worker_is_not_ready_until_the_cluster_has_responded(self):
+        [port] = free_ports(1)
+        silent = self.enterContext(socket.create_server(("127.0.0.1", *free_ports(1))))
+        client = self.enterContext(Client(f"127.0.0.1:{silent.getsockname()[1]}"))
+        database = Database(client, self.sessions, MetaData())
+        database.timers("hooks").handler()(lambda run, session: None)
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        self.addCleanup(silent.close)
+        self.addCleanup(database.stop)
+        pool.submit(database.run, health_port=port)
+        wait_until(lambda: probe(port, "/livez") == (200, []))
+        self.assertEqual(probe(port, "/readyz")[0], 503)
 
     def test_port_in_use_is_named(self):
         taken = self.enterContext(socket.create_server(("127.0.0.1", *free_ports(1))))

@@ -95,6 +95,7 @@ class Transport(ABC):
         """The number of times that the transport has switched nodes."""
         self.outage: tuple[float, UringError] | None = None
         """The time and error of the last round in which all nodes failed; cleared on success."""
+        self.has_reached_cluster = False
         self._key_prefix, self._keys = "", 0
         self._stamp: int | None = None
         self._stamp_until = float("-inf")
@@ -247,7 +248,9 @@ class Transport(ABC):
                 limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
                 answer, error = await self._attempt(request, endpoint, limit)
                 if error is None or not _may_try_elsewhere(request, error):
-                    self.outage = None if answer is not None else self.outage
+                    if answer is not None:
+                        self.outage = None
+                        self.has_reached_cluster = True
                     return _decided(answer, error, is_in_doubt)
                 failures.pop(endpoint, None)
                 failures[endpoint] = error

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from uring.client.health import worker_health
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.integrations.health_port import serving_probes
 from uring.integrations.sql.backend import core_of
@@ -23,6 +26,8 @@ class Worker:
 
     def run(self, health_host: str, health_port: int | None) -> None:
         health = self._backend.for_threads(self._jobs.core.health)
+        if self._jobs.declared or self._items.handlers:  # an idle relay makes no calls
+            health = partial(worker_health, self._backend.context, health)
         with (
             self._runtime.stopped_by_sigterm(self._stop),
             serving_probes(health_host, health_port, health, self._runtime.threadsafe()),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from threading import Event, Thread
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import OperationalError, connections
 
+from uring.client.health import worker_health
 from uring.client.sync import Schedule, Timers
 from uring.errors import UringError
 from uring.integrations.django.assignment_sets import item_handlers
@@ -127,9 +129,10 @@ class Command(BaseCommand):
 
 @contextmanager
 def _health_port(host: str, port: int | None) -> Iterator[None]:
+    ready = partial(worker_health, context, health)
     with ExitStack() as stack:
         try:
-            stack.enter_context(serving_probes(host, port, health, context.runtime.threadsafe()))
+            stack.enter_context(serving_probes(host, port, ready, context.runtime.threadsafe()))
         except (OSError, ValueError) as error:
             raise CommandError(f"cannot use --health-port: {error}") from None
         yield
@@ -144,7 +147,7 @@ def _health_file(path: Path | None) -> Iterator[Callable[[], None]]:
 
     def report() -> None:
         with suppress(OSError):  # the probe fails, which is the right outcome
-            if client.health().ok:
+            if worker_health(context, client.health):
                 path.touch()
             else:
                 path.unlink()
