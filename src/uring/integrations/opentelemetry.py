@@ -70,6 +70,13 @@ class _Tracer:
         )
         return _Span(span, context, self._provider)
 
+    def report_item(self, assignments: str, item: str, error: BaseException) -> None:
+        attributes = {"uring.job": assignments, "uring.item": item}
+        started = self._tracer.start_span(assignments, Context(), attributes=attributes)
+        span = _Span(started, Context(), self._provider)
+        span.report(error)
+        span.end("failed")
+
     def without_root_spans(self) -> AbstractContextManager[object]:
         if trace.get_current_span().is_recording():
             return nullcontext()

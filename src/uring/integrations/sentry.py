@@ -79,6 +79,14 @@ class _Tracer:
             span.check_in()
         return span
 
+    def report_item(self, assignments: str, item: str, error: BaseException) -> None:
+        isolation = self._isolation_scope.fork()
+        isolation.clear_breadcrumbs()
+        isolation.set_tags({"uring.job": assignments, "uring.item": item})
+        with use_isolation_scope(isolation), use_scope(self._current_scope.fork()):
+            sentry_sdk.new_trace()
+            _capture(error)
+
     @contextmanager
     def without_root_spans(self) -> Iterator[None]:
         parent = sentry_sdk.get_current_span()
@@ -143,8 +151,7 @@ class _Span:
         # Sentry drops an exception object that it has seen before, even in another attempt.
         vars(error).pop("_handled_by_sentry", None)
         with self.activated():
-            event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
-            sentry_sdk.capture_event(event, hint=hint)
+            _capture(error)
 
     def end(self, outcome: SpanOutcome) -> None:
         with self.activated():
@@ -157,6 +164,11 @@ class _Span:
     def flush(self) -> None:
         with self.activated():
             sentry_sdk.flush(FLUSH_SECONDS)
+
+
+def _capture(error: BaseException) -> None:
+    event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
+    sentry_sdk.capture_event(event, hint=hint)
 
 
 def _note_exception(captured: list[BaseException], event: Event, hint: Hint) -> Event:

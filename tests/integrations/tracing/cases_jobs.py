@@ -14,6 +14,7 @@ from tests.client.all_classes.base import for_all_classes
 from tests.integrations.tracing.sdks import Sdks, instrument, request, tracer
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, RateLimited, Snooze
+from uring.client.assignments import runner
 from uring.client.sync import Client
 from uring.integrations import opentelemetry, sentry
 from uring.testbed.node import fresh_node
@@ -103,6 +104,31 @@ class BlockingTests(SynchronousTestCase):
     def run_all(self, job=lambda run: 1 / 0, **options):
         self.timers.start(job, **options)
         wait_until(lambda: all(each.failed for each in self.timers.list()))
+
+    def test_each_new_error_of_an_item_is_one_event(self):
+        for logs_events in False, True:
+            sdks = Sdks(logs_events=logs_events)
+            errors = [OSError(), OSError(), KeyError()]
+            accounts = self.client.assignments(f"accounts-{logs_events}", count=1)
+            accounts.add("ada")
+
+            def poll(account, errors=errors):
+                if errors:
+                    raise errors.pop(0)
+                account.wait_lost()
+
+            with mock.patch.object(runner, "PAUSE_SECONDS", 0.01), ThreadPoolExecutor(1) as pool:
+                pool.submit(accounts.run, poll)
+                try:
+                    wait_until(lambda it=accounts: "KeyError" in (it.get("ada").error or ""))
+                finally:
+                    accounts.stop()
+            self.flushLoggedErrors(OSError, KeyError)
+            # "The worker keeps failing" is a log record without an exception.
+            kinds = [kind for kind, _ in sdks.errors() if kind != "log"]
+            self.assertEqual(kinds, ["OSError", "KeyError"])
+            self.assertEqual(sdks.sent("event")[0]["tags"]["uring.item"], "ada")
+            self.assertEqual([len(it.events) for it in sdks.otel_spans(accounts.name)], [1, 1])
 
     def test_concurrent_requests_store_their_own_traces(self):
         def view(number):

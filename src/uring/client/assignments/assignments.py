@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Hashable
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic
 
 import msgspec
@@ -23,6 +24,7 @@ from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
+from uring.client.jobs.tracing import report_item
 from uring.client.partitions.owner_lookup import Owner
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
@@ -254,7 +256,8 @@ class Assignments(Generic[Data]):
         self._check_idle()
         if partitions._joining is not None:  # it has run before
             partitions = self._partitions = self._new_partitions()
-        shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type)
+        report = partial(report_item, self._context.tracers, self.name)
+        shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type, report)
         self._running_in, self._is_running = runtime.current_loop(), True
         try:
             await partitions._run(

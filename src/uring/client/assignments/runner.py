@@ -43,6 +43,8 @@ class Work:
     max_items: int
     on_exit: Callable[[SystemExit], None]
     data_type: DataType
+    on_error: Callable[[str, BaseException], None]
+    """Called with an item's name, if its work raises a different error than before."""
     _running: int = field(default=0, init=False)
     _has_warned: bool = field(default=False, init=False)
 
@@ -139,6 +141,7 @@ class Runner:
         elif error is None:
             log.warn("{item} is restarted: {error}", item=title, error=text)
         else:
+            self._work.on_error(self.item.name, error)
             self._runtime.log_error("the work on {item} has failed", error, item=title)
         self._store(text)
 

@@ -78,6 +78,9 @@ class Tracer(Protocol):
 
     def start_span(self, attempt: Attempt, headers: Headers) -> Span: ...
 
+    def report_item(self, assignments: str, item: str, error: BaseException) -> None:
+        """Report the failure of an item's work, which runs too long to have a span."""
+
     def without_root_spans(self) -> AbstractContextManager[object]:
         """Discard the block's spans, unless they have a parent that is still open."""
 
@@ -106,6 +109,12 @@ def _storable(headers: object) -> Headers:
             kept[name] = value
             room -= len(name + value)
     return kept
+
+
+def report_item(tracers: Tracers, assignments: str, item: str, error: BaseException) -> None:
+    for tracer in list(tracers.values()):
+        with _tolerating_errors():
+            tracer.report_item(assignments, item, error)
 
 
 def without_root_spans(tracers: Tracers) -> AbstractContextManager[object]:
