@@ -64,7 +64,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 import uring.client.asyncio
 from uring.client import TimerRun, sync
 from uring.integrations import django
-from uring.integrations.sqlalchemy import AsyncDatabase
+from uring.integrations.sqlalchemy import AsyncDatabase, Database
 
 
 @dataclass
@@ -95,6 +95,19 @@ sync.Client().timers("hooks").set("a", after=0, data="u")
 sync.Client().assignments("a", data_type=Hook).run(lambda item: assert_type(item.data.url, str))
 django.timers("hooks", data_type=Hook).handler()(deliver)
 django.timers("hooks", data_type=Hook).set("a", after=0, data="u")  # type: ignore[arg-type]
+django.timers("hooks", data_type=Hook).handler()(untyped)
+django.timers("hooks", data_type=Hook).handler()(other)  # type: ignore[arg-type]
+django.timers("hooks").handler()(other)
+
+
+def declare(database: Database) -> None:
+    def atomic(run: sync.TimerRun[Hook], session: object) -> None: ...
+
+    hooks = database.timers("hooks", data_type=Hook)
+    hooks.handler()(atomic)
+    hooks.handler(atomic=False)(blocking)(sync.Client().timers("hooks").local_run("a"))
+    hooks.handler(atomic=False)(other)  # type: ignore[arg-type]
+    database.timers("numbers", data_type=int).handler()(atomic)  # type: ignore[arg-type]
 
 
 async def main(database: AsyncDatabase, session: AsyncSession) -> None:
@@ -111,7 +124,12 @@ async def main(database: AsyncDatabase, session: AsyncSession) -> None:
     @hooks.handler(atomic=False, per_key=2)
     async def plain(run: TimerRun[Hook]) -> None: ...
 
-    hooks.handler()(plain)  # type: ignore[type-var]
+    async def with_session(run: TimerRun[Hook], session: AsyncSession) -> None: ...
+
+    hooks.handler()(job)  # type: ignore[arg-type]
+    numbers = database.timers("numbers", data_type=int)
+    numbers.handler()(with_session)  # type: ignore[arg-type]
+    numbers.handler(atomic=False)(job)  # type: ignore[arg-type]
 """
 
 

@@ -33,9 +33,9 @@ from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, ro
 if TYPE_CHECKING:
     from uring.client.sync import PastRun, Run, Timer, Timers
     from uring.client.sync.facade import JobResult
-    from uring.client.sync.generated import TimerJob
+    from uring.client.sync.generated import AnyTimerRun
 
-F = TypeVar("F", bound="TimerJob[Any]")
+R = TypeVar("R", bound="JobResult")
 
 
 @frozen
@@ -145,7 +145,7 @@ class TimerSet(Generic[Data]):
         atomic: bool = False,
         using: str | None = None,
         **options: Unpack[HandlerOptions],
-    ) -> Callable[[F], F]:
+    ) -> Callable[[Callable[[AnyTimerRun[Data]], R]], Callable[..., R]]:
         """Register the decorated function as the job for this set's timers.
 
         Whenever a timer is due, ``manage.py uring_worker`` calls the function with one argument,
@@ -160,7 +160,7 @@ class TimerSet(Generic[Data]):
         """
         check_limits(context.runtime, options)
 
-        def register(function: F) -> F:
+        def register(function: Callable[..., R]) -> Callable[..., R]:
             jobs.append(
                 Handler(
                     name=self.name,

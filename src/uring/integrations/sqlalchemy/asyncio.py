@@ -38,8 +38,7 @@ if TYPE_CHECKING:  # the import needs greenlet, which blocking programs may lack
 
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
 PlainF = TypeVar("PlainF", bound=Callable[[Run], Awaitable[object]])
-PlainHandler = TypeVar("PlainHandler", bound=Callable[[TimerRun[Any]], Awaitable[object]])
-Handler = TypeVar("Handler", bound=Callable[[TimerRun[Any], Any], Awaitable[object]])
+R = TypeVar("R", bound=Awaitable[object])
 
 
 class AsyncDatabase:
@@ -328,12 +327,12 @@ class AsyncTimerSet(Generic[Data]):
     @overload
     def handler(
         self, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
-    ) -> Callable[[Handler], Handler]: ...
+    ) -> Callable[[Callable[[TimerRun[Data], Any], R]], Callable[..., R]]: ...
 
     @overload
     def handler(
         self, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
-    ) -> Callable[[PlainHandler], PlainHandler]: ...
+    ) -> Callable[[Callable[[TimerRun[Data]], R]], Callable[..., R]]: ...
 
     def handler(
         self, *, atomic: bool = True, **options: Unpack[HandlerOptions]

@@ -35,8 +35,7 @@ if TYPE_CHECKING:
 
 F = TypeVar("F", bound="Callable[[Run, Any], JobResult]")
 PlainF = TypeVar("PlainF", bound="Callable[[Run], JobResult]")
-PlainHandler = TypeVar("PlainHandler", bound="Callable[[AnyTimerRun], JobResult]")
-Handler = TypeVar("Handler", bound="Callable[[AnyTimerRun, Any], JobResult]")
+R = TypeVar("R", bound="JobResult")
 
 
 class Database:
@@ -319,12 +318,12 @@ class TimerSet(Generic[Data]):
     @overload
     def handler(
         self, *, atomic: Literal[True] = True, **options: Unpack[HandlerOptions]
-    ) -> Callable[[Handler], Handler]: ...
+    ) -> Callable[[Callable[[AnyTimerRun[Data], Any], R]], Callable[..., R]]: ...
 
     @overload
     def handler(
         self, *, atomic: Literal[False], **options: Unpack[HandlerOptions]
-    ) -> Callable[[PlainHandler], PlainHandler]: ...
+    ) -> Callable[[Callable[[AnyTimerRun[Data]], R]], Callable[..., R]]: ...
 
     def handler(
         self, *, atomic: bool = True, **options: Unpack[HandlerOptions]
