@@ -83,7 +83,11 @@ class _Tracer:
         isolation = self._isolation_scope.fork()
         isolation.clear_breadcrumbs()
         isolation.set_tags({"uring.job": assignments, "uring.item": item})
-        with use_isolation_scope(isolation), use_scope(self._current_scope.fork()):
+        isolation.span = None
+        current = self._current_scope.fork()
+        current.span = None
+        current.set_transaction_name(assignments)
+        with use_isolation_scope(isolation), use_scope(current):
             sentry_sdk.new_trace()
             _capture(error)
 

@@ -128,6 +128,7 @@ class BlockingTests(SynchronousTestCase):
             kinds = [kind for kind, _ in sdks.errors() if kind != "log"]
             self.assertEqual(kinds, ["OSError", "KeyError"])
             self.assertEqual(sdks.sent("event")[0]["tags"]["uring.item"], "ada")
+            self.assertEqual(sdks.sent("event")[0].get("transaction"), accounts.name)
             self.assertEqual([len(it.events) for it in sdks.otel_spans(accounts.name)], [1, 1])
 
     def test_concurrent_requests_store_their_own_traces(self):
