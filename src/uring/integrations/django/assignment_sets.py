@@ -174,8 +174,8 @@ def assignments(
     :param data_type: The type of the items' data, such as a dataclass.
     :param using: The alias of the database in which to record changes.  Defaults to whichever
         database has an open transaction.
-    :param options: ``count``, ``ttl``, ``weight``, ``zone``, ``silent_for`` and ``on_stuck``, as
-        for :meth:`uring.client.sync.Client.assignments`.
+    :param options: The options of :meth:`uring.client.sync.Client.assignments`, such as ``count``
+        and ``ttl``, except ``value``.
     """
     use_items(using)
     return AssignmentSet(name, data_type, using, options)

@@ -105,8 +105,8 @@ class Database:
         This adds the table ``uring_item_outbox`` to your metadata, so call it at import time.
 
         :param data_type: The type of the items' data, such as a dataclass.
-        :param options: ``count``, ``ttl``, ``weight``, ``zone``, ``silent_for`` and ``on_stuck``,
-            as for :meth:`uring.client.sync.Client.assignments`.
+        :param options: The options of :meth:`uring.client.sync.Client.assignments`, such as
+            ``count`` and ``ttl``, except ``value``.
         """
         make = self._items.declare(name, data_type=data_type, **options)
         return AssignmentSet(self._items, make)
