@@ -76,6 +76,14 @@ class WorkerInfo(Stored, frozen=True):
     has_rate_limit: bool = False
     runs_keyed: bool = False
     """Whether it runs timers that have a concurrency key; workers before 0.6 do not."""
+    obeys_pause: bool = False
+
+
+class Pause(Stored, frozen=True):
+    """The value of the key that exists while a set is paused."""
+
+    since: int
+    by: str
 
 
 class Record(Stored, frozen=True):
@@ -250,6 +258,7 @@ class Keys:
         self.worker, self.options = f"{self.prefix}worker/", f"{self.prefix}options"
         self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
         self.full = f"{self.prefix}full/"
+        self.paused = f"{self.prefix}paused"
         self.outbox = f"{self.prefix}outbox/"
         self.keyed = KeyedIndex(self.prefix)
 

@@ -1221,6 +1221,39 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         """
         return self._wait(self._core.cancel, name)
 
+    def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+        """Delete all timers whose names start with ``prefix``, and return their count.
+
+        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
+
+        :param concurrency_key: If given, only timers with this key are deleted.
+        """
+        return self._wait(self._core.cancel_many, prefix, concurrency_key=concurrency_key)
+
+    def trigger(self, name: str) -> bool:
+        """Make the timer ``name`` due now, and return whether it exists.
+
+        A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
+        due or running is left unchanged.
+        """
+        return self._wait(self._core.trigger, name)
+
+    def pause(self) -> None:
+        """Keep all workers from starting this set's timers until :meth:`resume` is called.
+
+        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
+        0.6 ignore the pause; if there are any, a warning is logged.
+        """
+        self._wait(self._core.pause)
+
+    def resume(self) -> None:
+        """End a pause.  The timers that became due in the meantime then run."""
+        self._wait(self._core.resume)
+
+    def is_paused(self) -> bool:
+        """Return whether the set is paused."""
+        return self._wait(self._core.is_paused)
+
     def retry(self, name: str) -> bool:
         """Retry the timer ``name`` now if it has failed, and return whether it was retried.
 

@@ -72,13 +72,19 @@ def open_transactions() -> list[BaseDatabaseWrapper]:
     Django's TestCase wraps each of its databases in a transaction.  Those transactions are ignored
     if the code under test has opened its own.  Otherwise, only one of them is returned.
     """
-    found = [
-        each
-        for each in connections.all(initialized_only=True)
-        if each.in_atomic_block or (each.connection is not None and not each.autocommit)
-    ]
+    found = [each for each in connections.all(initialized_only=True) if _is_in_transaction(each)]
     own = [each for each in found if not each.atomic_blocks or not _is_in_test_case(each, -1)]
     return own or sorted(found, key=lambda each: each.alias != DEFAULT_DB_ALIAS)[:1]
+
+
+def is_in_real_transaction(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether ``connection`` has an open transaction, other than that of a TestCase."""
+    return _is_in_transaction(connection) and not _is_in_test_case(connection, 0)
+
+
+def _is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
+    is_connected = connection.connection is not None
+    return connection.in_atomic_block or (is_connected and not connection.autocommit)
 
 
 def _is_in_test_case(connection: BaseDatabaseWrapper, depth: int) -> bool:

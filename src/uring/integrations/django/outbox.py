@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from typing import TypeVar
 
@@ -16,9 +17,11 @@ from uring.errors import Unavailable
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_alias, log
 from uring.integrations.django.commit_hooks import (
     change_on_commit,
+    is_in_real_transaction,
     open_transactions,
     relay_on_commit,
 )
+from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import context
 from uring.integrations.django.lent_connections import NoAnswer, borrowed, call_in_thread
 from uring.integrations.django.registry import jobs
@@ -135,6 +138,23 @@ def _change_directly(
             if (access := _access(set_name, alias, is_committed)) is not None:
                 call_in_thread(alias, partial(outbox.supersede, set_name, rows, access))
     return change()
+
+
+def flush_set(set_name: str, using: str | None, prefix: str) -> None:
+    """Relay the committed changes of the set's timers whose names start with ``prefix``."""
+    for alias in outbox_databases(using):
+        flush = partial(_flush_set, set_name, alias, prefix)
+        if is_in_real_transaction(connections[alias]):  # its own rows may still be rolled back
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(call_and_clean_up, flush).result()
+        else:
+            flush()
+
+
+def _flush_set(set_name: str, alias: str, prefix: str) -> None:
+    with borrowed(alias):
+        if _access(set_name, alias, is_committed=False) is not None:
+            call_in_thread(alias, partial(_outbox_of(set_name, alias).flush_set, set_name, prefix))
 
 
 def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:

@@ -19,7 +19,7 @@ from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client, context
-from uring.integrations.django.outbox import change_set, outbox_databases
+from uring.integrations.django.outbox import change_set, flush_set, outbox_databases
 from uring.integrations.django.registry import Caller, Job, jobs
 from uring.integrations.sql.job_options import (
     HandlerOptions,
@@ -105,6 +105,42 @@ class TimerSet(Generic[Data]):
         timers = self._timers
         rows = rows_to_cancel(timers, name)
         return change_set(timers.name, self.using, rows, partial(timers.cancel, name))
+
+    def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+        """Delete all timers whose names start with ``prefix``, and return their count.
+
+        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
+        It takes effect immediately, and includes committed timers that are still in the outbox.
+
+        :param concurrency_key: If given, only timers with this key are deleted.
+        """
+        timers = self._timers
+        flush_set(timers.name, self.using, prefix)
+        return timers.cancel_many(prefix, concurrency_key=concurrency_key)
+
+    def trigger(self, name: str) -> bool:
+        """Make the timer ``name`` due now, and return whether it exists.
+
+        A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
+        due or running is left unchanged.
+        """
+        return self._timers.trigger(name)
+
+    def pause(self) -> None:
+        """Keep all workers from starting this set's timers until :meth:`resume` is called.
+
+        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
+        0.6 ignore the pause; if there are any, a warning is logged.
+        """
+        self._timers.pause()
+
+    def resume(self) -> None:
+        """End a pause.  The timers that became due in the meantime then run."""
+        self._timers.resume()
+
+    def is_paused(self) -> bool:
+        """Return whether the set is paused."""
+        return self._timers.is_paused()
 
     def retry(self, name: str) -> bool:
         """Retry the timer ``name`` now if it has failed, and return whether it was retried.

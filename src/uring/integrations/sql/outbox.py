@@ -16,6 +16,7 @@ from attrs import frozen
 
 from uring.batching import batched
 from uring.client import endpoint_override
+from uring.client.argument_checks import check_text
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.tracing import without_root_spans
 from uring.client.key_calls import KeyCalls
@@ -189,6 +190,13 @@ class Outbox:
 
     def flush_all(self) -> None:
         self.flush(self._table.digests())
+
+    def flush_set(self, timers: str, prefix: str) -> None:
+        """Like :meth:`flush`, for the timers of one set whose names start with ``prefix``."""
+        check_text("prefix", prefix)
+        if self.access() is not Access.MISSING:
+            names = self._table.names(timers)
+            self.flush(digest for digest, name in names.items() if name.startswith(prefix))
 
     def supersede(self, timers: str, rows: Collection[Row], access: Access) -> None:
         """Ensure that no older outbox row can undo changes that are about to bypass the outbox.

@@ -20,6 +20,7 @@ from uring.integrations.sql.backend import (
     Connection,
     digest_of,
     driver_codes,
+    quoted,
     sql_list,
     unquoted,
 )
@@ -281,6 +282,14 @@ class OutboxTable:
         return [
             row[0] for row in self._execute("SELECT digest FROM {table} WHERE prefix = :prefix")
         ]
+
+    def names(self, timers: str) -> dict[str, str]:
+        """Return the name of each timer of the set ``timers`` that has a row, by its digest."""
+        found = self._execute(
+            "SELECT digest, name FROM {table} WHERE prefix = :prefix AND timers = :timers",
+            timers=quoted(timers),
+        )
+        return {digest: unquoted(name) for digest, name in found}
 
     def backlog(self) -> Backlog:
         if self.access() is Access.MISSING:

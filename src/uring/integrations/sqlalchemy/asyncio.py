@@ -316,6 +316,41 @@ class AsyncTimerSet(Generic[Data]):
         """
         return await self._make_timers().list(prefix, limit=limit)
 
+    async def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+        """Delete all timers whose names start with ``prefix``, and return their count.
+
+        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
+        It takes effect immediately, and includes committed timers that are still in the outbox.
+
+        :param concurrency_key: If given, only timers with this key are deleted.
+        """
+        timers = self._make_timers()
+        return await greenlet_spawn(self._core.cancel_many, timers, prefix, concurrency_key)
+
+    async def trigger(self, name: str) -> bool:
+        """Make the timer ``name`` due now, and return whether it exists.
+
+        A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
+        due or running is left unchanged.
+        """
+        return await self._make_timers().trigger(name)
+
+    async def pause(self) -> None:
+        """Keep all workers from starting this set's timers until :meth:`resume` is called.
+
+        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
+        0.6 ignore the pause; if there are any, a warning is logged.
+        """
+        await self._make_timers().pause()
+
+    async def resume(self) -> None:
+        """End a pause.  The timers that became due in the meantime then run."""
+        await self._make_timers().resume()
+
+    async def is_paused(self) -> bool:
+        """Return whether the set is paused."""
+        return await self._make_timers().is_paused()
+
     async def retry(self, name: str) -> bool:
         """Retry the timer ``name`` now if it has failed, and return whether it was retried."""
         return await self._make_timers().retry(name)

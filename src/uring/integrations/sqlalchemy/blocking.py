@@ -307,6 +307,40 @@ class TimerSet(Generic[Data]):
         """
         return self._make_timers().list(prefix, limit=limit)
 
+    def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+        """Delete all timers whose names start with ``prefix``, and return their count.
+
+        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
+        It takes effect immediately, and includes committed timers that are still in the outbox.
+
+        :param concurrency_key: If given, only timers with this key are deleted.
+        """
+        return self._core.cancel_many(self._make_timers(), prefix, concurrency_key)
+
+    def trigger(self, name: str) -> bool:
+        """Make the timer ``name`` due now, and return whether it exists.
+
+        A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
+        due or running is left unchanged.
+        """
+        return self._make_timers().trigger(name)
+
+    def pause(self) -> None:
+        """Keep all workers from starting this set's timers until :meth:`resume` is called.
+
+        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
+        0.6 ignore the pause; if there are any, a warning is logged.
+        """
+        self._make_timers().pause()
+
+    def resume(self) -> None:
+        """End a pause.  The timers that became due in the meantime then run."""
+        self._make_timers().resume()
+
+    def is_paused(self) -> bool:
+        """Return whether the set is paused."""
+        return self._make_timers().is_paused()
+
     def retry(self, name: str) -> bool:
         """Retry the timer ``name`` now if it has failed, and return whether it was retried."""
         return self._make_timers().retry(name)

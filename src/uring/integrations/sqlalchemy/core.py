@@ -108,6 +108,11 @@ class Core:
         rows = rows_to_cancel(timers, name)
         self.change(timers.name, session, rows, partial(timers.cancel, name))
 
+    def cancel_many(self, timers: Any, prefix: str, concurrency_key: str | None) -> int:
+        self.outbox.flush_set(timers.name, prefix)
+        count: int = self.backend.wait(timers.cancel_many(prefix, concurrency_key=concurrency_key))
+        return count
+
     def health(self) -> Health:
         problems = database_problems(self.backend, self.outboxes, self._health_calls.call)
         return Health([*self.client.health().problems, *problems])

@@ -117,6 +117,12 @@ class TimerRetry(TimerChange):
         return old if old is None or claim is not None else old.retry(self.now)
 
 
+@frozen
+class TimerTrigger(TimerRetry):
+    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
+        return old if old is None or claim is not None else old.trigger(self.now)
+
+
 class Changed(NamedTuple):
     is_applied: bool
     """False if the conditions of the change did not hold."""

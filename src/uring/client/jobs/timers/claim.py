@@ -9,7 +9,7 @@ from typing import Any
 from uring.client.errors import InvalidValue
 from uring.client.jobs.execution import Execution, Progress
 from uring.client.jobs.timers.due_queue import Due
-from uring.client.jobs.timers.exchange import Found, Step, all_hold
+from uring.client.jobs.timers.exchange import SHARED_CONDITIONS, Found, Step, all_hold
 from uring.client.jobs.timers.isolation_mark import mark_claim
 from uring.client.jobs.timers.release import OwnRelease
 from uring.client.jobs.timers.state import WorkerState
@@ -24,6 +24,8 @@ from uring.recipes.timers import ClaimInfo
 
 class Claim(Step):
     """Replaces the timer's entry in the index with a claim.  It takes a place in the worker."""
+
+    shared_conditions = SHARED_CONDITIONS
 
     def __init__(self, state: WorkerState, due: Due, info: ClaimInfo, lease: HeldLease) -> None:
         self.name = due.name
@@ -55,6 +57,7 @@ class Claim(Step):
                 compare(due.key, "revision", due.revision),
                 state.registration_check,  # nobody looks for the claims of a former worker
                 compare(self._key, "revision", 0),
+                state.pause.check,
             ]
             operations = [*map(get_op, self.reads), *_delete_entries(state, due)]
             operations.append(put_op(self._key, self._value))
@@ -81,6 +84,8 @@ class Claim(Step):
         elif not all_hold([registration_check], found):
             if self._lease is state.session.lease:
                 state.session.lose_lease("the lease expired or was revoked")
+        elif (pause := found.get(state.pause.key)) is not None:
+            state.pause.note_refusal(pause)
         else:
             slot = found.get(self._slot_key or "")
             state.selection.lose(self._due, slot, self._info.started)

@@ -22,6 +22,8 @@ from uring.errors import DiskFull, UringError
 
 Operations: TypeAlias = Sequence[dict[str, Any]]
 Found: TypeAlias = dict[str, Item]
+SHARED_CONDITIONS = 2
+"""All claims compare the worker's lease and the pause, and a transaction has each only once."""
 
 
 class Step:
@@ -29,6 +31,7 @@ class Step:
     """The timer that it changes.  A transaction has one step for each."""
     conditions: Operations = ()
     operations: Operations = ()
+    shared_conditions = 0
     characters = 0
     """The length of the values that it stores."""
     reads: Sequence[str] = ()
@@ -113,7 +116,7 @@ class Exchange:
 
     def _next_batch(self, may_store: bool) -> list[Step]:
         batch: dict[str, Step] = {}
-        reads = 0
+        reads = SHARED_CONDITIONS
         operations = 0
         characters = 0
         for step in list(self.pending):
@@ -124,7 +127,7 @@ class Exchange:
                 continue
             if step.characters and not may_store:
                 continue
-            reads += len(step.conditions) + len(step.reads)
+            reads += len(step.conditions) - step.shared_conditions + len(step.reads)
             operations += len(step.operations)
             characters += step.characters
             if batch and (max(reads, operations) > OPERATIONS_MAX or characters > CHARACTERS_MAX):
@@ -135,7 +138,6 @@ class Exchange:
     async def _send(self, batch: Sequence[Step]) -> None:
         if not batch:
             return
-        # Claims share the object that compares the worker's lease.
         conditions = list({id(it): it for step in batch for it in step.conditions}.values())
         operations = [each for step in batch for each in step.operations]
         try:

@@ -11,6 +11,7 @@ from uring.client.jobs.job import Job
 from uring.client.jobs.log_filter import log_fields
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.exchange import Exchange
+from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.recipes.timers import Keys
 from uring.runtime.thread_pool import ReusedThreads
@@ -30,6 +31,7 @@ class WorkerState:
     exchange: Exchange
     threads: ReusedThreads
     data_type: DataType
+    pause: PauseFollower
     keep: int | None = None
     """The milliseconds for which the history is kept; None until that is known."""
     has_added_history: bool = False

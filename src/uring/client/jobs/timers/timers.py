@@ -29,17 +29,20 @@ from uring.client.jobs.timers.changes import (
     Changed,
     TimerChange,
     TimerRetry,
+    TimerTrigger,
     change_in_bulk,
     change_timers,
     name_unconfirmed,
 )
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.limits import Limits
+from uring.client.jobs.timers.pausing import pause_set
 from uring.client.jobs.timers.records import (
     Replace,
     Timer,
     TimerArguments,
     as_timer,
+    check_concurrency_key,
     check_replace,
     make_record,
 )
@@ -48,6 +51,7 @@ from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.tracing import current_trace
 from uring.client.key_calls import KeyCalls
 from uring.client.rate_limits.rate_limit import RateLimit
+from uring.client.transactions import delete_op
 from uring.client.values import Data
 from uring.errors import UringError
 from uring.recipes.keyed_timers import PERIOD_MS
@@ -166,6 +170,54 @@ class Timers(Service, Generic[Data]):
         If the timer's job is already running, it is not interrupted.
         """
         return (await self._change(TimerChange(_check_name(name), None))).existed
+
+    async def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+        """Delete all timers whose names start with ``prefix``, and return their count.
+
+        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
+
+        :param concurrency_key: If given, only timers with this key are deleted.
+        """
+        key = check_concurrency_key(concurrency_key)
+        folder = self._keys.timer
+        prefix = folder + check_text("prefix", prefix)
+        cursor = None
+        count = 0
+        while True:
+            page = await self._context.calls.page(prefix, cursor, 1000)
+            changes = [
+                TimerChange(item.key.removeprefix(folder), None)
+                for item in page.items
+                if key is None or getattr(Record.of(item), "concurrency_key", None) == key
+            ]
+            count += sum(each.existed for each in await self._apply(changes))
+            if (cursor := page.cursor) is None:
+                return count
+
+    async def trigger(self, name: str) -> bool:
+        """Make the timer ``name`` due now, and return whether it exists.
+
+        A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
+        due or running is left unchanged.
+        """
+        change = TimerTrigger(_check_name(name), None, now=now_ms(self._context))
+        return (await self._change(change)).stored is not None
+
+    async def pause(self) -> None:
+        """Keep all workers from starting this set's timers until :meth:`resume` is called.
+
+        Running jobs finish, and timers can still be set and cancelled.  Workers older than uring
+        0.6 ignore the pause; if there are any, a warning is logged.
+        """
+        await pause_set(self._context, self.name)
+
+    async def resume(self) -> None:
+        """End a pause.  The timers that became due in the meantime then run."""
+        await self._context.calls.txn(then=[delete_op(self._keys.paused)])
+
+    async def is_paused(self) -> bool:
+        """Return whether the set is paused."""
+        return await self._context.calls.get(self._keys.paused) is not None
 
     async def retry(self, name: str) -> bool:
         """Retry the timer ``name`` now if it has failed, and return whether it was retried.
@@ -350,6 +402,8 @@ class Timers(Service, Generic[Data]):
         now = now_ms(self._context)
         index = await calls.page(keys.due, None, 1)
         running = await calls.page(keys.run, None, 1, index.revision)
+        if await calls.get(keys.paused) is not None:
+            return not running.items
         if running.items or any(each.key < keys.due_before(now + 1) for each in index.items):
             return False
         async for item in calls.keys(keys.keyed.by_time, revision=index.revision):

@@ -28,6 +28,7 @@ from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.history_cleanup import HistoryCleanup
 from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.orphans import OrphanRecovery
+from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import compare
@@ -66,8 +67,18 @@ class TimerWorker(JobSession):
         self._exchange = Exchange(self, self._note_news)
         threads = ReusedThreads(self.runtime._run_in_thread)
         self._selection = Selection(context, self, name, limits, threads.run, self._note_news)
+        self._pause = PauseFollower(context, keys, self._note_news)
         self._shared = WorkerState(
-            context, name, keys, job, self, self._selection, self._exchange, threads, data_type
+            context,
+            name,
+            keys,
+            job,
+            self,
+            self._selection,
+            self._exchange,
+            threads,
+            data_type,
+            self._pause,
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)
@@ -86,6 +97,7 @@ class TimerWorker(JobSession):
             self._follow(FollowedKeys(self._context, self._layout.worker)),
             self._follow_options(keep),
             self._follow_full_workers(),
+            self._pause.follow(),
             *self._selection.tasks(),
             self._orphans.run(),
             self._cleanup.run(),
@@ -172,7 +184,7 @@ class TimerWorker(JobSession):
     def _free_places(self) -> int:
         job = self._job
         is_ready = self.registered_at and self._shared.keep is not None
-        if not is_ready or job.is_stopping or job.stalls.is_paused:
+        if not is_ready or job.is_stopping or job.stalls.is_paused or self._pause.is_paused:
             return 0
         if not job.isolation.is_open(self.wake):
             return 0
@@ -247,7 +259,12 @@ class TimerWorker(JobSession):
         limits = self._limits
         has_rate_limit = limits.rate_limit is not None
         return WorkerInfo(
-            self._process, self.clock.ahead, limits.per_key, has_rate_limit, runs_keyed=True
+            self._process,
+            self.clock.ahead,
+            limits.per_key,
+            has_rate_limit,
+            runs_keyed=True,
+            obeys_pause=True,
         ).encode()
 
     def _on_registered(self) -> None:

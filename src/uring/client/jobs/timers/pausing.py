@@ -1,0 +1,55 @@
+"""Pauses a set of timers, and tells a worker whether its set is paused."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from uring.client.context import process_name
+from uring.client.jobs.time_arguments import now_ms
+from uring.client.results import Item
+from uring.client.transactions import compare, put_op
+from uring.client.watches.followed_keys import FollowedKeys
+from uring.recipes.timers import Keys, Pause, WorkerInfo
+
+if TYPE_CHECKING:
+    from uring.client.context import Context
+
+
+async def pause_set(context: Context, name: str) -> None:
+    keys = Keys(name)
+    value = Pause(now_ms(context), process_name()).encode()
+    await context.calls.txn([compare(keys.paused, "revision", 0)], [put_op(keys.paused, value)])
+    workers = [WorkerInfo.of(each) async for each in context.calls.keys(keys.worker)]
+    if older := sorted({each.process for each in workers if each and not each.obeys_pause}):
+        context.runtime.log.warn(
+            "workers older than uring 0.6 ignore the pause of the timers {name!r}: {workers}",
+            name=name,
+            workers=", ".join(older),
+        )
+
+
+class PauseFollower:
+    """A worker's view of the pause.
+
+    The view only saves requests.  What enforces the pause is :attr:`check`, which is a condition
+    of every claim.
+    """
+
+    def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
+        self.key = keys.paused
+        self.check = compare(self.key, "revision", 0)
+        self.is_paused = False
+        self._changes = FollowedKeys(context, self.key)
+        self._on_news = on_news
+
+    async def follow(self) -> None:
+        async with self._changes as changes:
+            async for keys, _ in changes:
+                self.is_paused = self.key in keys
+                self._on_news()
+
+    def note_refusal(self, pause: Item) -> None:
+        """A claim has met ``pause``.  If the watch is already past it, the watch knows better."""
+        if pause.revision > self._changes.revision:
+            self.is_paused = True
