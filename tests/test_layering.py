@@ -37,8 +37,8 @@ PACKAGES: dict[str, str] = {
     "ring": "auth engine errors keyspace placement watch",
     "node": "auth batching engine errors keyspace peers raft recipes store watch",
     "format1": "auth keyspace node.backup node.members.member placement raft ring store",
-    "api": """auth batching diagnosis engine errors etcd_protocol keyspace net partitions placement
-        recipes ring watch""",
+    "api": """auth batching diagnosis engine errors etcd_protocol inputs.misspellings keyspace net
+        partitions placement recipes ring watch""",
     "etcd_engine": """api auth engine errors etcd_protocol inputs keyspace net partitions recipes
         ring runtime watch""",
     "client": "batching errors inputs recipes runtime",

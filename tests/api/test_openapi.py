@@ -198,6 +198,9 @@ CASES: dict[tuple[str, str], list[Case]] = {
             ("retry", 409, {"timer": "a"}),
             ("cancel", 200, {"timer": "a"}),
             ("retry-failed", 200, {}),
+            ("pause", 200, None),
+            ("resume", 200, None),
+            ("cancel-many", 200, {"prefix": "b"}),
         )
     },
     ("post", "/lease"): [case(201, "/lease", {"ttl": 5})],

@@ -32,6 +32,8 @@ class PublishedLimits:
     """The number of slots that each key has taken."""
     saturated: frozenset[str]
     """The keys that have no free slot."""
+    is_paused: bool = False
+    """A pause holds back all timers, like a limit of zero."""
 
     @classmethod
     def of(
@@ -40,6 +42,7 @@ class PublishedLimits:
         workers: Mapping[str, WorkerInfo | None],
         full: Iterable[str],
         slots: Iterable[str],
+        is_paused: bool = False,
     ) -> Self:
         """The arguments are the keys below ``keys.worker``, ``keys.full`` and the slots' prefix."""
         busy = {keys.worker + key.removeprefix(keys.full) for key in full}
@@ -55,14 +58,15 @@ class PublishedLimits:
         has_per_key = per_key is not None and any(info.per_key == per_key for info in free)
         return cls(
             runs_keyed=bool(limits),
-            limits_unkeyed=has_rate_limit,
-            limits_all_keys=has_rate_limit or has_per_key,
+            limits_unkeyed=is_paused or has_rate_limit,
+            limits_all_keys=is_paused or has_rate_limit or has_per_key,
             running=Counter(key for key, _ in taken),
             saturated=frozenset(key for key, count in usable.items() if count == per_key),
+            is_paused=is_paused,
         )
 
     def hold_back(self, concurrency_key: str | None) -> bool:
-        """Return whether a due timer with this key waits only for a limit."""
+        """Return whether a due timer with this key waits only for a limit, or for a pause."""
         if concurrency_key is None:
             return self.limits_unkeyed
         return self.limits_all_keys or concurrency_key in self.saturated
@@ -75,7 +79,7 @@ class PublishedLimits:
                 "key": key,
                 "due": backlogs[key],
                 "running": self.running.get(key, 0),
-                "limited": self.hold_back(key),
+                "limited": self.hold_back(key) and not self.is_paused,
             }
             for key in keys[:BACKLOGS_SHOWN]
         ]

@@ -45,6 +45,8 @@ class Failure(Stored, frozen=True):
     error: str
     crashes: int = 0
     failed: bool = False
+    moved_on: bool = False
+    """Whether a recurring timer has left the failed run for its next one; not stored before 0.6."""
 
 
 class ClaimInfo(Stored, frozen=True):
@@ -316,7 +318,9 @@ class Keys:
         if new is not None and not (new.failed or is_running):
             changes |= self.entries(name, new)
         if new is not None and new.error is not None:
-            changes[self.failed + name] = Failure(new.error, new.crashes, new.failed).encode()
+            moved_on = new.is_recurring and not new.past_attempts
+            failure = Failure(new.error, new.crashes, new.failed, moved_on)
+            changes[self.failed + name] = failure.encode()
         return changes
 
     def overwrite(self, name: str, new: Record | None) -> dict[str, str | None]:

@@ -15,6 +15,7 @@ from uring.api.schema.timer_actions import FailedTimers, RetryFailed, SteerTimer
 from uring.api.schema.timer_counts import GetAllTimers, GetTimers
 from uring.api.schema.timer_reads import GetTimer, OneTimer
 from uring.api.schema.timer_search import ListTimers, Search
+from uring.api.schema.timer_steering import CancelTimers, ChosenTimers, PauseTimers, ResumeTimers
 
 
 @define(eq=False, slots=False)
@@ -57,12 +58,29 @@ class JobRoutes(Routes):
     @app.route("/timers/<name>/retry", methods=["POST"], defaults={"action": "retry"})
     @app.route("/timers/<name>/cancel", methods=["POST"], defaults={"action": "cancel"})
     async def steer_timer(self, request: Request, name: str, action: Any) -> bytes:
-        token = self.engine.token if isinstance(self.engine, Guard) else None
-        caller = "dashboard or REST" + (f", token {token.name}" if token and token.name else "")
         timer = body(request, OneTimer).timer
-        return await self.run(request, SteerTimer(job_name_in(request), timer, action, caller))
+        return await self.run(
+            request, SteerTimer(job_name_in(request), timer, action, self._caller())
+        )
 
     @app.route("/timers/<name>/retry-failed", methods=["POST"])
     async def retry_failed_timers(self, request: Request, name: str) -> bytes:
         chosen = body(request, FailedTimers)
         return await self.run(request, RetryFailed(job_name_in(request), chosen))
+
+    @app.route("/timers/<name>/pause", methods=["POST"])
+    async def pause_timers(self, request: Request, name: str) -> bytes:
+        return await self.run(request, PauseTimers(job_name_in(request), self._caller()))
+
+    @app.route("/timers/<name>/resume", methods=["POST"])
+    async def resume_timers(self, request: Request, name: str) -> bytes:
+        return await self.run(request, ResumeTimers(job_name_in(request)))
+
+    @app.route("/timers/<name>/cancel-many", methods=["POST"])
+    async def cancel_timers(self, request: Request, name: str) -> bytes:
+        chosen = body(request, ChosenTimers)
+        return await self.run(request, CancelTimers(job_name_in(request), chosen, self._caller()))
+
+    def _caller(self) -> str:
+        token = self.engine.token if isinstance(self.engine, Guard) else None
+        return "dashboard or REST" + (f", token {token.name}" if token and token.name else "")

@@ -39,15 +39,23 @@ RANGES_PER_READ = 100
 
 
 async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLimits:
-    workers, full, slots = await read(
+    paused, workers, full, slots = await read(
         engine,
+        Range(CLIENT + keys.paused.encode()),
         prefix_range(keys.worker),
         prefix_range(keys.full, keys_only=True),
         prefix_range(keys.keyed.slot, limit=SLOTS_MAX, keys_only=True),
         stale=is_stale,
     )
     infos = {_text(item): WorkerInfo.decode(item.value) for item in workers.items}
-    work = partial(PublishedLimits.of, keys, infos, map(_text, full.items), map(_text, slots.items))
+    work = partial(
+        PublishedLimits.of,
+        keys,
+        infos,
+        map(_text, full.items),
+        map(_text, slots.items),
+        bool(paused.items),
+    )
     return await compute(engine, work, len(slots.items) > FEW_KEYS)
 
 

@@ -7,18 +7,19 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from uring.api.schema.arguments import Arguments, ChangingTask, Outcome
 from uring.api.schema.timer_reads import StoredTimer, read_timers
 from uring.api.schema.timer_search import PAGE_TIMERS_MAX, Cursor, NamePart, Search, find_names
+from uring.api.schema.timer_sets import require_set, set_warning
 from uring.auth.permissions import Permission
 from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import ATTEMPTS, write
 from uring.errors import Conflict, DiskFull, NotFound, Overloaded
 from uring.keyspace.commands import Compare, DeleteRange, Put, Txn
-from uring.keyspace.records import CLIENT
+from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.timer_history import add_cancellation
 from uring.recipes.timers import Keys, Record
 
@@ -36,35 +37,24 @@ class SteerTimer(ChangingTask, frozen=True):
     """Takes the place of the process in the history."""
 
     async def run(self, engine: Engine) -> Outcome:
-        keys = _writable(engine, self.name)
+        keys = writable(engine, self.name)
         try:
-            await self._steer(engine, keys, partial(self._changes, keys))
-        except DiskFull:
             if self.action != "cancel":
-                raise
-            await self._steer(engine, keys, lambda it: self._changes(keys, evolve(it, keep=0)))
+                await _update(engine, keys, [self.timer], partial(self._changes, keys))
+            elif not await Cancellation(keys, self.caller).commit(engine, [self.timer]):
+                raise self._missing()
+        except NotFound:
+            await require_set(engine, self.name)
+            raise
         return 200, {"name": self.timer}, None
 
-    async def _steer(
-        self, engine: Engine, keys: Keys, plan: Callable[[StoredTimer], Changes]
-    ) -> None:
-        try:
-            await _update(engine, keys, [self.timer], plan)
-        except _Contended:
-            if self.action != "cancel":
-                raise
-            # A timer that runs without a pause is the one that most needs to be stopped.
-            (stored,) = await read_timers(engine, keys, [self.timer])
-            changes = plan(stored) | keys.overwrite(self.timer, None)
-            await write(engine, Txn((), _operations(changes)))
+    def _missing(self) -> NotFound:
+        return NotFound(f"the set {self.name!r} has no timer {self.timer!r}")
 
     def _changes(self, keys: Keys, stored: StoredTimer) -> Changes:
         name, old, now = self.timer, Record.of(stored.timer), int(time.time() * 1000)
         if stored.timer is None:
-            raise NotFound(f"the set {self.name!r} has no timer {name!r}")
-        if self.action == "cancel":
-            event = add_cancellation(keys, name, stored.history, old, self.caller, now, stored.keep)
-            return keys.changes(name, old, None, stored.claim is not None) | event
+            raise self._missing()
         if old is None:
             raise Conflict(f"this node cannot read the timer {name!r}; set it again, or cancel it")
         if stored.claim is not None:
@@ -74,6 +64,55 @@ class SteerTimer(ChangingTask, frozen=True):
         elif (new := old.retry(now)) == old:
             raise Conflict(f"the timer {name!r} has no failed run to retry")
         return {} if new == old else keys.changes(name, old, new)
+
+
+@frozen
+class Cancellation:
+    """Cancels timers, even if the disk is full or they keep changing."""
+
+    keys: Keys
+    caller: str
+    concurrency_key: str | None = None
+    """If given, timers with another key or without one stay."""
+
+    def applies_to(self, timer: KeyValue) -> bool:
+        if self.concurrency_key is None:
+            return True
+        record = Record.of(timer)
+        return record is not None and record.concurrency_key == self.concurrency_key
+
+    async def commit(self, engine: Engine, names: Sequence[str]) -> int:
+        """Return the number of cancelled timers."""
+        try:
+            return await self._commit(engine, names, self._changes)
+        except DiskFull:
+            return await self._commit(engine, names, lambda it: self._changes(evolve(it, keep=0)))
+
+    async def _commit(
+        self, engine: Engine, names: Sequence[str], plan: Callable[[StoredTimer], Changes]
+    ) -> int:
+        try:
+            return await _update(engine, self.keys, names, plan)
+        except _Contended:
+            if len(names) > 1:
+                return sum([await self._commit(engine, [name], plan) for name in names])
+        # A timer that runs without a pause is the one that most needs to be stopped.
+        (stored,) = await read_timers(engine, self.keys, names)
+        if not (changes := plan(stored)):
+            return 0
+        await write(engine, Txn((), _operations(changes | self.keys.overwrite(stored.name, None))))
+        return 1
+
+    def _changes(self, stored: StoredTimer) -> Changes:
+        if stored.timer is None or not self.applies_to(stored.timer):
+            return {}
+        keys = self.keys
+        old = Record.of(stored.timer)
+        now = int(time.time() * 1000)
+        event = add_cancellation(
+            keys, stored.name, stored.history, old, self.caller, now, stored.keep
+        )
+        return keys.changes(stored.name, old, None, stored.claim is not None) | event
 
 
 class FailedTimers(Arguments, frozen=True):
@@ -88,7 +127,7 @@ class RetryFailed(ChangingTask, frozen=True):
     chosen: FailedTimers
 
     async def run(self, engine: Engine) -> Outcome:
-        keys = _writable(engine, self.name)
+        keys = writable(engine, self.name)
 
         def retry(stored: StoredTimer) -> Changes:
             old = Record.of(stored.timer)
@@ -100,14 +139,15 @@ class RetryFailed(ChangingTask, frozen=True):
         count = 0
         for batch in batched(names, NAMES_PER_TXN):
             count += await _update(engine, keys, batch, retry)
-        return 200, {"count": count, "cursor": cursor}, None
+        warning = {} if names else await set_warning(engine, self.name)
+        return 200, {"count": count, "cursor": cursor, **warning}, None
 
 
 class _Contended(Overloaded):
     """The timers have changed between each read and its transaction."""
 
 
-def _writable(engine: Engine, name: str) -> Keys:
+def writable(engine: Engine, name: str) -> Keys:
     """Raises Forbidden, also for an action that would find nothing to change."""
     keys = Keys(name)
     engine.require(Permission("write", ((_key(keys.prefix), b""),)))

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from uring.api.schema.arguments import Outcome, ReadingTask
 from uring.api.schema.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.api.schema.named_sets import prefix_range, set_names
+from uring.api.schema.timer_sets import similar_set
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
 from uring.errors import NotFound
@@ -26,11 +27,13 @@ from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import History
-from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Record, WorkerInfo
+from uring.recipes.timer_status import is_late
+from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Pause, Record, WorkerInfo
 
 EXAMINED_MAX = 10_000
 """The number of failures and of claims that are read for each set.  Further ones are counted."""
 EXAMPLES_MAX = 5
+UNNAMED_WORKER = "an unknown process"
 
 
 class GetAllTimers(ReadingTask, frozen=True):
@@ -46,11 +49,14 @@ class GetTimers(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        return 200, await _view(engine, self.name, is_stale), None
+        try:
+            return 200, await _view(engine, self.name, is_stale), None
+        except NotFound as error:
+            raise NotFound(f"{error}{await similar_set(engine, self.name, is_stale)}") from None
 
 
 async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
-    """Raises NotFound if the set has no timers, no workers and no history."""
+    """Raises NotFound if the set has no timers, no workers, no history and no pause."""
     keys, now = Keys(name), int(time.time() * 1000)
     late_before = now - OVERDUE_SECONDS * 1000
     limits = await read_limits(engine, keys, is_stale)
@@ -73,22 +79,25 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
     running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
     problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
+    retrying, given_up = await compute(engine, partial(_prospects, failed), is_large)
     unkeyed = list(_due_times(keys, first))
     next_times = [start for start, _ in (*unkeyed, *interrupted)]
     next_times += [] if keyed.next is None else [keyed.next]
     is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
-    if not (next_times or running or any(problems.values()) or is_used):
+    if not (next_times or running or any(problems.values()) or is_used or limits.is_paused):
         raise NotFound(f"there are no timers {name!r}, and no workers for them")
     problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
+    stranded = [] if limits.is_paused else interrupted
     limited = behind.count if limits.limits_unkeyed else 0
-    unlimited = interrupted if limits.limits_unkeyed else [*unkeyed, *interrupted]
+    unlimited = stranded if limits.limits_unkeyed else [*unkeyed, *stranded]
     late = [(start, timer) for start, timer in unlimited if is_late(start, now)]
     late = sorted([*late, *keyed.examples[:EXAMPLES_MAX]])
     problems["late"] = {timer: f"due {(now - start) // 1000} s ago" for start, timer in late}
     late_since = min(
         late[0][0] if late else now, now if keyed.late_since is None else keyed.late_since
     )
-    late_interrupted = sum(is_late(start, now) for start, _ in interrupted)
+    late_interrupted = sum(is_late(start, now) for start, _ in stranded)
+    held_back = limited + keyed.limited
     return {
         "name": name,
         "workers": workers.count,
@@ -96,12 +105,17 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         "next": min(next_times) / 1000 if next_times else None,
         "late": behind.count - limited + keyed.late + late_interrupted,
         "overdue": (now - late_since) // 1000,
-        "limited": limited + keyed.limited,
+        "limited": 0 if limits.is_paused else held_back,
+        "paused": limits.is_paused,
+        "pause": await _pause(engine, keys, workers, is_stale) if limits.is_paused else None,
+        "held": held_back + len(interrupted) if limits.is_paused else 0,
         "unserved": 0 if limits.runs_keyed else keyed.late,
         "backlogs": keyed.backlogs,
         "running": runs.count - len(interrupted),
         "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
         "failed": all_failed.count - harmless,
+        "retrying": retrying,
+        "given_up": given_up,
         "crashing": len(problems["crashing"]),
         "hanging": len(problems["hanging"]),
         "histories": histories.count,
@@ -118,8 +132,23 @@ def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
     return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
 
 
-def is_late(start: int, now: int) -> bool:
-    return start < now - OVERDUE_SECONDS * 1000
+def ignoring_pause(workers: RangeResult) -> list[str]:
+    """Return the processes of the workers whose release knows no pause."""
+    decoded = (WorkerInfo.decode(item.value) for item in workers.items if item.lease)
+    ignoring = (each for each in decoded if not (each and each.obeys_pause))
+    return sorted({each.process if each else UNNAMED_WORKER for each in ignoring})
+
+
+async def _pause(
+    engine: Engine, keys: Keys, workers: RangeResult, is_stale: bool
+) -> dict[str, Any]:
+    (found,) = await read(engine, Range(CLIENT + keys.paused.encode()), stale=is_stale)
+    pause = Pause.decode(found.items[0].value) if found.items else None
+    return {
+        "since": pause and pause.since / 1000,
+        "by": pause and pause.by,
+        "ignored_by": ignoring_pause(workers),
+    }
 
 
 def _name(item: KeyValue, prefix: str) -> str:
@@ -168,6 +197,13 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
         elif failure.error != INTERRUPTED:  # one interruption is normal when a worker is lost
             problems["failed"][name] = failure.error
     return problems, len(failed.items) - sum(map(len, problems.values()))
+
+
+def _prospects(failed: RangeResult) -> tuple[int, int]:
+    """Count the timers whose failed run gets another attempt, and those that are given up."""
+    failures = [each for each in map(Failure.of, failed.items) if each]
+    retrying = sum(not (each.failed or each.moved_on) for each in failures)
+    return retrying, sum(each.failed for each in failures)
 
 
 async def _blocking(

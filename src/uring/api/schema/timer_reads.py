@@ -12,7 +12,8 @@ from msgspec import Meta
 from uring.api.schema.arguments import Arguments, Outcome, ReadingTask
 from uring.api.schema.keyed_timer_counts import read_limits
 from uring.api.schema.named_sets import prefix_range
-from uring.api.schema.timer_counts import is_held, is_late
+from uring.api.schema.timer_counts import is_held
+from uring.api.schema.timer_sets import require_set
 from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import read
@@ -21,6 +22,7 @@ from uring.keyspace.commands import Range, RangeResult
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.timer_history import Event, History, keep_of
 from uring.recipes.timer_limits import PublishedLimits
+from uring.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt, is_late
 from uring.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
 
 NAMES_PER_READ = 40
@@ -81,12 +83,14 @@ class GetTimer(ReadingTask, frozen=True):
         (stored,) = await read_timers(engine, keys, [self.timer], is_stale)
         now = int(time.time() * 1000)
         if (view := summary(stored, limits, now)) is None:
+            await require_set(engine, self.name, is_stale)
             raise NotFound(
                 f"the set {self.name!r} has no timer {self.timer!r}, and "
                 + ("its history has none" if stored.keep else "keeps no history without keep=")
             )
         record = Record.of(stored.timer)
         history = [_event(each) | _details(each) for each in stored.events(now)]
+        view["run_id"] = record and record.run_id
         return 200, view | _details(record) | {"keep": stored.keep / 1000, "history": history}, None
 
 
@@ -97,9 +101,11 @@ def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str,
         return None
     timetable = record and record.timetable
     is_idle = record is not None and stored.claim is None
+    state = _state(stored, record, events, limits, now)
     return {
         "name": stored.name,
-        "state": _state(stored, record, events, limits, now),
+        "state": state,
+        "status": _status(stored, record, claim, limits, now) if record else state,
         "exists": stored.timer is not None,
         "due": record and record.due / 1000,
         "next": record.start / 1000 if record and is_idle and not record.failed else None,
@@ -141,10 +147,25 @@ def _state(
     if record.failed:
         return "failed"
     if record.start <= now and limits.hold_back(record.concurrency_key):
-        return "limited"
-    if is_late(record.start, now):
+        if not limits.is_paused:
+            return "limited"
+    elif is_late(record.start, now):
         return "late"
     return "retrying" if record.error and record.past_attempts else "waiting"
+
+
+def _status(
+    stored: StoredTimer, record: Record, claim: ClaimInfo | None, limits: PublishedLimits, now: int
+) -> str:
+    if stored.is_running:
+        return RUNNING
+    if claim is not None:
+        return NextAttempt(claim.started, is_interrupted=True).status(limits, now)
+    if record.failed:
+        return GIVEN_UP
+    is_retry = bool(record.error and record.past_attempts)
+    attempt = NextAttempt(record.start, record.concurrency_key, is_retry, record.snoozes > 0)
+    return attempt.status(limits, now)
 
 
 def _event(event: Event) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from uring.api.schema.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTa
 from uring.api.schema.keyed_timer_counts import FEW_KEYS, read_limits
 from uring.api.schema.named_sets import prefix_range
 from uring.api.schema.timer_reads import final_state, read_timers, summary
+from uring.api.schema.timer_sets import set_warning
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
 from uring.keyspace.commands import Range, RangeResult
@@ -28,6 +29,7 @@ from uring.recipes.keyed_timers import PERIOD_MS
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import History
 from uring.recipes.timer_limits import PublishedLimits
+from uring.recipes.timer_status import GIVEN_UP
 from uring.recipes.timers import NAME_BYTES_MAX, Keys
 
 PAGE_TIMERS_MAX = 200
@@ -38,11 +40,22 @@ NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
 Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
 """The last examined key without the prefix of its index, in hexadecimal."""
 StateFilter: TypeAlias = Literal[
-    "all", "waiting", "late", "limited", "running", "failed", "succeeded", "cancelled"
+    "all",
+    "waiting",
+    "late",
+    "limited",
+    "running",
+    "failed",
+    "succeeded",
+    "cancelled",
+    "paused",
+    "retrying",
+    "given_up",
 ]
 
 _FINISHED = ("succeeded", "cancelled")
-_BEHIND = ("late", "limited")
+_HELD_BACK = ("limited", "paused")
+_BEHIND = ("late", *_HELD_BACK)
 _STATES = {
     "waiting": ("waiting", "retrying", "late", "limited"),
     "late": ("late",),
@@ -51,6 +64,8 @@ _STATES = {
     "cancelled": ("cancelled",),
 }
 """The states that a filter accepts, unless it accepts everything in its index."""
+_STATUSES = {"paused": "paused", "retrying": "retrying", "given_up": GIVEN_UP}
+"""The filters that accept one status."""
 
 
 class Search(Arguments, frozen=True):
@@ -73,7 +88,10 @@ class ListTimers(ReadingTask, frozen=True):
         views = filter(None, (summary(each, limits, now) for each in stored))
         states = _STATES.get(self.search.state)
         timers = [each for each in views if states is None or each["state"] in states]
-        return 200, {"timers": timers, "cursor": cursor}, None
+        if status := _STATUSES.get(self.search.state):
+            timers = [each for each in timers if each["status"] == status]
+        warning = {} if names else await set_warning(engine, self.name, is_stale)
+        return 200, {"timers": timers, "cursor": cursor, **warning}, None
 
 
 async def find_names(
@@ -115,7 +133,10 @@ class _Scan:
             "waiting": [keys.timer] if self.search.prefix else [keys.due, keys.keyed.by_time],
             "late": self._indexes_behind,
             "limited": self._indexes_behind,
+            "paused": self._indexes_behind,
             "running": [keys.run],
+            "retrying": [keys.failed],
+            "given_up": [keys.failed],
             "failed": [keys.failed],
             "succeeded": [keys.history],
             "cancelled": [keys.history],
@@ -125,9 +146,9 @@ class _Scan:
     def _indexes_behind(self) -> list[str]:
         """The indexes that can have late timers, or limited ones if the search is for those."""
         limits = self.limits
-        if limits is None:
+        if limits is None or limits.is_paused != (self.search.state == "paused"):
             return []
-        if self.search.state == "limited":
+        if self.search.state in _HELD_BACK:
             has_keyed = limits.limits_all_keys or bool(limits.saturated)
         else:
             has_keyed = not limits.limits_all_keys
@@ -138,12 +159,14 @@ class _Scan:
         """Return whether a due timer with this key can be in the wanted state."""
         if self.limits is None or self.search.state not in _BEHIND:
             return True
-        return self.limits.hold_back(concurrency_key) == (self.search.state == "limited")
+        return self.limits.hold_back(concurrency_key) == (self.search.state in _HELD_BACK)
 
     @property
     def _before(self) -> int:
         """The time from which timers are not late, or not limited if the search is for those."""
-        return self.now + 1 if self.search.state == "limited" else self.now - OVERDUE_SECONDS * 1000
+        return (
+            self.now + 1 if self.search.state in _HELD_BACK else self.now - OVERDUE_SECONDS * 1000
+        )
 
     def range(self, index: str) -> Range:
         search = self.search
