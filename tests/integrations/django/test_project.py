@@ -14,11 +14,13 @@ from uring.testbed.node import fresh_node
 (README_TIMER,) = (it.text for it in blocks((ROOT / "README.md").read_text("utf-8")) if it.test)
 """cases_testing.py runs this."""
 
+CASES = ("locks", "jobs", "outbox", "relay", "settings", "delayed", "limits", "items", "steering")
+
 
 @slow
 class ProjectTests(ProjectTestCase):
     def run_cases(self):
-        for cases in ("locks", "jobs", "outbox", "relay", "settings", "delayed", "limits", "items"):
+        for cases in CASES:
             self.manage("test", f"{PROJECT}.cases_{cases}")
 
     def test_cases_pass_on_sqlite(self):

@@ -13,7 +13,16 @@ from tests.long.sim.jobs.workload import TTL, Workload
 from uring.errors import UringError
 
 MODES = (True, True, False, "unless_waiting")
-ACTIONS = {"set": 8, "set_many": 2, "cancel": 2, "retry": 1, "get": 1, "list": 0.5, "history": 0.5}
+ACTIONS = {
+    "set": 8,
+    "set_many": 2,
+    "cancel": 2,
+    "retry": 1,
+    "get": 1,
+    "list": 0.5,
+    "history": 0.5,
+    "pause": 0.5,
+}
 
 
 class TimerWorkload(Workload):
@@ -30,6 +39,7 @@ class TimerWorkload(Workload):
         self.limits = KeyLimits(self)
         self.tolerates_wrong_clocks = not self.limits.rate
         self._sets = {}
+        self._claims = set()
 
     def worker_options(self, process):
         limits = self.limits.worker_options(process)
@@ -41,8 +51,18 @@ class TimerWorkload(Workload):
         return self._sets[process]
 
     def changed(self, revision, values):
+        self._check_pause(values)
         self.model.changed(revision, values)
         self.limits.changed(revision, values)
+
+    def _check_pause(self, values):
+        is_paused = self.world.values.get(f"{PREFIX}paused") is not None
+        for key in filter(lambda key: key.startswith(f"{PREFIX}run/"), values):
+            if values[key] is None:
+                self._claims.discard(key)
+            elif key not in self._claims:
+                self._claims.add(key)
+                self.require(not is_paused, f"{key} is claimed during a pause")
 
     # -- workers ---------------------------------------------------------------------------------
 
@@ -128,6 +148,12 @@ class TimerWorkload(Workload):
         timers = self.timers(process)
         await (timers.retry_failed() if is_for_all else timers.retry(name))
 
+    async def _pause(self, process, name):
+        process.note("pauses the set")
+        await self.timers(process).pause()
+        await process.sleep(process.random.uniform(0, 1))
+        await self.timers(process).resume()
+
     async def _get(self, process, name):
         since = self.world.revision
         timer = await self.timers(process).get(name)
@@ -148,6 +174,7 @@ class TimerWorkload(Workload):
     # -- the end ---------------------------------------------------------------------------------
 
     async def check_reports(self, process):
+        await self.timers(process).resume()
         await self.until(process, "timers do not finish", self.model.unfinished)
         call = self.model.new_call(self.names[0], True)
         call.concurrency_key = self.limits.keys[0]
@@ -163,6 +190,7 @@ class TimerWorkload(Workload):
         self.world.set_full(False)
 
     async def settle(self, process):
+        await self.timers(process).resume()
         await self.until(process, "timers do not finish", self.model.unfinished)
         self.model.check_requests()
         await self._remove_all(process)

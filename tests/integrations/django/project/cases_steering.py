@@ -1,0 +1,25 @@
+"""``cancel_many``, which takes effect immediately."""
+
+from contextlib import suppress
+
+from django.db import transaction
+
+from tests.integrations.django.project import cases_outbox
+from tests.integrations.django.project.jobs import reminders
+
+
+class CancelManyTests(cases_outbox.OutboxTestCase):
+    def test_committed_timers_in_the_outbox_are_cancelled(self):
+        with cases_outbox.not_relayed():
+            reminders.set_many({"a/1": {"after": 60}, "b": {"after": 60}})
+        self.assertEqual(reminders.cancel_many(prefix="a/"), 1)
+        cases_outbox.relay()
+        self.assertEqual(cases_outbox.stored(), {"b": None})
+
+    def test_open_transaction_does_not_relay_its_own_timers(self):
+        reminders.set("a/old", after=60)
+        with suppress(KeyError), transaction.atomic():
+            reminders.set("a/new", after=60, concurrency_key="x")
+            self.assertEqual(reminders.cancel_many(prefix="a/", concurrency_key="y"), 0)
+            raise KeyError
+        self.assertEqual(cases_outbox.stored(), {"a/old": None})
