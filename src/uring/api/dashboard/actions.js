@@ -6,11 +6,17 @@ import { accepted, ask, rights, Unreachable } from "./requests.js";
 const TOLD_MS = 6000;
 const SETTLE_MS = 700; // the keeper of partitions acts a moment after the request
 let forget = 0;
+let isPreparing = false;
 
 function tell(kind, text) {
   clearTimeout(forget);
-  update($("toast"), icon(kind === "good" ? "ok" : "bad", kind), text);
+  update($("toast"), icon(kind === "good" ? "ok" : kind, kind), text);
   forget = setTimeout(() => update($("toast")), kind === "good" ? TOLD_MS : 3 * TOLD_MS);
+}
+
+function showProgress(text) {
+  clearTimeout(forget);
+  update($("toast"), icon("clock"), text);
 }
 
 function confirmed({ label, question, effect }) {
@@ -18,6 +24,7 @@ function confirmed({ label, question, effect }) {
   write("confirm-title", question);
   write("confirm-text", effect);
   write("confirm-yes", label);
+  write("confirm-no", label.startsWith("Cancel") ? "Keep" : "Cancel");
   dialog.returnValue = "";
   dialog.showModal();
   return new Promise((resolve) => { dialog.onclose = () => resolve(dialog.returnValue === "yes"); });
@@ -31,13 +38,31 @@ function objection(panel, prefix) {
 
 export const post = async (path, body) => accepted(await ask(path, { method: "POST", body: JSON.stringify(body) }));
 
-async function perform(panel, action) {
-  if (action.question && !await confirmed(action)) return;
+// A second click while the timers are counted must not open a second question.
+async function prepared(action) {
+  isPreparing = true;
   try {
-    tell("good", await (action.send?.() ?? post(action.path, action.body).then(() => action.done)));
+    return { ...action, ...await action.prepare(showProgress) };
+  } finally {
+    isPreparing = false;
+    update($("toast"));
+  }
+}
+
+async function perform(panel, wanted) {
+  if (wanted.prepare && isPreparing) return;
+  let isSent = false;
+  try {
+    const action = wanted.prepare ? await prepared(wanted) : wanted;
+    if (action.obstacle) return tell("warn", action.obstacle);
+    if (action.question && !await confirmed(action)) return;
+    isSent = true;
+    const outcome = await (action.send?.() ?? post(action.path, action.body).then(() => action.done));
+    tell(outcome.warning ? "warn" : "good", outcome.warning ?? outcome);
   } catch (error) {
-    const isUnknown = error instanceof Unreachable || error.code === "outcome_unknown";
-    tell("bad", isUnknown ? "The outcome is unknown. Check whether it took effect before you retry." : `Not done: ${error.message}`);
+    const isUnknown = isSent && (error instanceof Unreachable || error.code === "outcome_unknown");
+    const text = isUnknown ? "The outcome is unknown. Check whether it took effect before you retry." : `Not done: ${error.message}`;
+    tell("bad", error.progress ? `${text} (${error.progress})` : text);
   }
   await panel.refresh();
   setTimeout(() => panel.refresh(), SETTLE_MS);
@@ -45,7 +70,8 @@ async function perform(panel, action) {
 
 // An action has a label and a subject, the path and body of its request, the prefix of the keys that it
 // changes, and a text for when it is done.  With a question and an effect, it has to be confirmed.
-// An action with several requests has a function send instead, which returns that text.
+// An action with several requests has a function send instead, which returns that text or { warning }.
+// A function prepare(progress) can supply these fields after the click, or an obstacle if there is nothing to do.
 // A button that is not available keeps its place in the order of the keyboard, and tells the reason.
 export function actionButton(panel, action) {
   const refusal = objection(panel, action.prefix);

@@ -1,14 +1,15 @@
 // The problems of the cluster and their remedies, in the words of `uring doctor`.
 
 import { capital, counted } from "./formats.js";
-import { $, element, icon, update, write } from "./page.js";
+import { $, button, element, icon, update, write } from "./page.js";
+import { showNextProblem } from "./problems.js";
 
 const URGENT = new Set(["no-quorum", "no-leader", "not-a-member", "wiped-member", "wrong-cluster", "wrong-disk", "id-taken", "unreachable"]);
 const SHOWN_MAX = 5;
 const made = new Map(); // by what is found: the element, so that it stays open and its text selected
 let current = [];
 
-async function copy(code, button) {
+async function copy(code, control) {
   const range = document.createRange();
   range.selectNodeContents(code);
   getSelection().removeAllRanges();
@@ -17,19 +18,17 @@ async function copy(code, button) {
     // Browsers offer the clipboard only to pages that come by HTTPS or from this machine.
     if (navigator.clipboard) await navigator.clipboard.writeText(code.textContent);
     else document.execCommand("copy");
-    button.textContent = "Copied";
+    control.textContent = "Copied";
   } catch {
-    button.textContent = "Selected";
+    control.textContent = "Selected";
   }
-  setTimeout(() => { button.textContent = "Copy"; }, 2000);
+  setTimeout(() => { control.textContent = "Copy"; }, 2000);
 }
 
 function command(text) {
   const code = element("code", null, text);
-  const button = element("button", null, "Copy");
-  button.type = "button";
-  button.addEventListener("click", () => copy(code, button));
-  return element("li", "command", code, button);
+  const control = button(null, () => copy(code, control), "Copy");
+  return element("li", "command", code, control);
 }
 
 function make(finding) {
@@ -85,5 +84,5 @@ export function drawHealth(problemsOfPanels, obstacle) {
       : count ? ["warn", "warn", counted(count, "problem")] : ["good", "ok", "Healthy"];
   if ($("health").textContent === text) return;
   write("health", "", `pill ${kind}`);
-  $("health").append(icon(sign), text);
+  $("health").append(icon(sign), count ? button(null, showNextProblem, text) : text);
 }

@@ -22,6 +22,12 @@ export function listed(names, most = 3) {
   return names.slice(0, most).map((name) => shortened(name)).join(", ") + more;
 }
 
+// A worker without a name is called by the number of its lease, which tells a person nothing.
+export function workerLabel({ id, name, host, pid }) {
+  const isUnnamed = id === undefined ? /^\d+$/.test(name) : name === `${id}`;
+  return isUnnamed && host ? `${host}:${pid}` : name;
+}
+
 export function bytes(value) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   let unit = 0;

@@ -1,7 +1,7 @@
 // The buttons that steer schedules and timers.
 
-import { actionButton, post } from "./actions.js";
-import { counted, shortened } from "./formats.js";
+import { actionButton } from "./actions.js";
+import { shortened } from "./formats.js";
 
 export const schedulePath = (name, verb) => `/schedules/${encodeURIComponent(name)}/${verb}`;
 export const setPath = (set, verb) => `/timers/${encodeURIComponent(set)}/${verb}`;
@@ -38,26 +38,4 @@ export function timerButtons(panel, set, timer) {
       effect: "The timer is deleted with its data. A running job continues, and is not retried.",
     }),
   ];
-}
-
-export function retryFailedButton(panel, set, prefix) {
-  async function send() {
-    let count = 0, cursor = "";
-    try {
-      while (cursor !== null) {
-        const page = await post(setPath(set, "retry-failed"), { prefix, cursor });
-        count += page.count;
-        cursor = page.cursor;
-      }
-    } catch (error) {
-      if (count) error.message += ` (after ${counted(count, "timer")} had been retried)`;
-      throw error;
-    }
-    return `${counted(count, "timer is", "timers are")} due again.`;
-  }
-  const chosen = `timers of ${shortened(set)}${prefix ? ` whose names begin with ${shortened(prefix)}` : ""}`;
-  return actionButton(panel, {
-    label: prefix ? "Retry matching failed" : "Retry all failed", subject: chosen, prefix: `timers/${set}/`, send,
-    question: `Retry all failed ${chosen}?`, effect: "Their failed runs start again now, with the same IDs and due times. Keep this tab open until that is confirmed.",
-  });
 }

@@ -2,10 +2,11 @@
 
 import { counted, duration, exactTime, timeOf } from "./formats.js";
 import { scheduleButtons, schedulePath, setPath, timerButtons } from "./job_actions.js";
-import { attemptList, block, durationChart } from "./job_history.js";
-import { route, view } from "./job_links.js";
+import { attemptList, durationChart } from "./job_history.js";
+import { jobsLink, route, view } from "./job_links.js";
 import { ago, relative, stateTag, timetable } from "./job_parts.js";
-import { $, element, having, update, write } from "./page.js";
+import { dataBlock, tracebackBlock } from "./job_texts.js";
+import { $, element, having, link, update, write } from "./page.js";
 import { Panel } from "./panels.js";
 import { accepted, look } from "./requests.js";
 import { scheduleState } from "./schedule_list.js";
@@ -24,18 +25,20 @@ function historyPart(history, absence, shownTraceback) {
   return part("History", ...history.length ? [durationChart(history), attemptList(history, shownTraceback)] : [element("p", "empty", absence)]);
 }
 
-function reasonOf({ state, next, claim, last, attempts, snoozes, error }, workers) {
+function reasonOf({ state, status, next, claim, last, attempts, snoozes, error }, workers) {
   const unserved = workers === 0 ? " No worker runs this set." : "";
-  switch (state) {
-    case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${snoozes ? ` Its job has snoozed it ${counted(snoozes, "time")}.` : ""}${unserved}`;
+  if (state === "interrupted" && status !== "paused") return `Its worker is gone. Another worker will retry it.${unserved}`;
+  switch (status) {
+    case "waiting": return `It runs ${relative(next)}.${error ? " An earlier run failed." : ""}${unserved}`;
+    case "snoozed": return `Its job has snoozed it ${counted(snoozes, "time")}. It runs ${relative(next)}.${unserved}`;
+    case "paused": return "Its set is paused. It waits until the set is resumed.";
     case "retrying": return `Attempt ${attempts} failed. It is retried ${relative(next)}.${unserved}`;
     case "late": return `It should have started ${relative(next)}.${unserved || (workers ? " The workers cannot keep up." : "")}`;
     case "limited": return "It is due, and waits for the workers' per_key or rate_limit.";
     case "running": return `It has been running in ${claim.process} for ${duration(ago(claim.started))}.`;
-    case "interrupted": return `Its worker is gone. Another worker will retry it.${unserved}`;
-    case "failed": return `It was given up after ${counted(attempts, "attempt")}, and stays until it is retried or cancelled.`;
+    case "given up": return `It was given up after ${counted(attempts, "attempt")}, and stays until it is retried or cancelled.`;
     case "succeeded": return `It ran at ${timeOf(last.started)} in ${last.process}.`;
-    case "cancelled": return last.outcome === state ? `It was cancelled at ${timeOf(last.started)} by ${last.process}.` : "It was cancelled during its last attempt.";
+    case "cancelled": return last.outcome === status ? `It was cancelled at ${timeOf(last.started)} by ${last.process}.` : "It was cancelled during its last attempt.";
     case "gone": return "It was deleted by a process that records no history.";
     default: return "This node cannot read the stored timer. A later release or another program may have written it.";
   }
@@ -43,18 +46,18 @@ function reasonOf({ state, next, claim, last, attempts, snoozes, error }, worker
 
 function timerParts(timer) {
   const { set } = route(), workers = timerPanel.data?.find(({ name }) => name === set)?.workers;
-  const data = timer.data ?? timer.history[0]?.data;
+  const data = dataBlock(timer.data ?? timer.history[0]?.data);
   return {
-    state: timer.state,
+    state: timer.status,
     buttons: timerButtons(detailPanel, set, timer),
     body: [
       element("p", "reason", reasonOf(timer, workers)),
       facts({
-        Set: set, When: timer.due !== null && timetable(timer), Due: at(timer.due), "Next attempt": timer.next !== timer.due && at(timer.next),
-        "Concurrency key": timer.concurrency_key, "Finished attempts": timer.attempts, "History kept for": timer.keep && duration(timer.keep),
+        Set: link(jobsLink({ set }), set), "run.id": timer.run_id && element("code", null, timer.run_id), When: timer.due !== null && timetable(timer), Due: at(timer.due), "Next attempt": timer.next !== timer.due && at(timer.next),
+        "Concurrency key": timer.concurrency_key, Snoozes: timer.snoozes, "Finished attempts": timer.attempts, "History kept for": timer.keep && duration(timer.keep),
       }),
-      timer.error && part("Last error", element("p", "bad", timer.error), timer.traceback && block(timer.traceback)),
-      data && data !== "null" && part("Data", block(data)),
+      timer.error && part("Last error", element("p", "bad", timer.error), tracebackBlock(timer.traceback)),
+      data && part("Data", data),
       historyPart(timer.history, timer.keep ? "Nothing has happened yet." : "This set keeps no history. Turn it on with keep=, or with uring timers keep.", timer.traceback),
     ],
   };

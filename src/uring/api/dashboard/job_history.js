@@ -2,9 +2,8 @@
 
 import { exactDuration, exactTime, timeOf } from "./formats.js";
 import { stateTag } from "./job_parts.js";
+import { dataBlock, folded, tracebackBlock } from "./job_texts.js";
 import { element, having, icon } from "./page.js";
-
-export const block = (text) => element("pre", null, text);
 
 export function durationChart(history) {
   const attempts = history.filter(({ outcome }) => outcome !== "cancelled").toReversed();
@@ -22,16 +21,12 @@ export function durationChart(history) {
   { role: "img", "aria-label": summary, style: `--bars: ${attempts.length}` });
 }
 
-function folded(title, text, isOpen) {
-  return text && having(element("details", null, element("summary", null, title), block(text)), { "data-key": title, open: isOpen ? "" : null });
-}
-
 function entry({ outcome, due, attempt, process, started, duration, error, traceback, data }, isOpen) {
   const about = outcome === "cancelled" ? `by ${process}` : `attempt ${attempt} in ${process}`;
   const made = element("li", null,
     stateTag(outcome), element("time", null, exactTime(started)), element("span", "muted", `${about} · due ${exactTime(due)}`),
     element("span", "number", duration === null ? "" : exactDuration(duration)),
-    error && element("p", "bad", error), folded("Traceback", traceback, isOpen), data !== "null" && folded("Data", data));
+    error && element("p", "bad", error), folded("Traceback", tracebackBlock(traceback), isOpen), folded("Data", dataBlock(data)));
   return having(made, { "data-key": `${started} ${attempt}` });
 }
 

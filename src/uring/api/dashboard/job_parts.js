@@ -4,8 +4,8 @@ import { duration, exactTime, timeOf } from "./formats.js";
 import { button, element, having, icon } from "./page.js";
 
 const SIGNS = {
-  waiting: ["clock", ""], limited: ["clock", ""], paused: ["pause", ""], running: ["follower", "busy"], succeeded: ["ok", "good"], failed: ["bad", "bad"],
-  cancelled: ["away", ""], skipped: ["away", ""], gone: ["away", ""],
+  waiting: ["clock", ""], limited: ["clock", ""], snoozed: ["clock", ""], paused: ["pause", ""], running: ["follower", "busy"], succeeded: ["ok", "good"], served: ["ok", "good"], failed: ["bad", "bad"],
+  "given up": ["bad", "bad"], cancelled: ["away", ""], skipped: ["away", ""], gone: ["away", ""],
 };
 
 export const ago = (time) => Date.now() / 1000 - time;

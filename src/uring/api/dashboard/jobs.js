@@ -6,6 +6,7 @@ import { jobsLink, route, view } from "./job_links.js";
 import { $, button, element, having, update } from "./page.js";
 import { schedulePanel } from "./schedules.js";
 import { listPanel } from "./timer_list.js";
+import "./timer_sets.js";
 import { timerPanel } from "./timers.js";
 
 const KINDS = ["", "schedules", "timers"];
@@ -34,7 +35,7 @@ function drawSearch() {
 function moveFocus() {
   if (!view()) return document.getElementById(location.hash.slice(1))?.scrollIntoView();
   scrollTo(0, 0);
-  $(view() === "list" ? "job-search" : "h-job").focus();
+  $(view() === "list" ? "job-search" : "h-job").focus({ preventScroll: true });
 }
 
 function follow() {

@@ -115,6 +115,8 @@ export class Panel {
 
 export const problemsOfPanels = () => panels.reduce((sum, panel) => sum + panel.problems, 0);
 
+export const troubledPanels = () => panels.filter((panel) => panel.problems > 0);
+
 export function refreshPanels() {
   for (const panel of panels) panel.refresh();
 }

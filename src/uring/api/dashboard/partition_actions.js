@@ -7,7 +7,7 @@ function action(set, verb, body, texts) {
 }
 
 export function drain(set, worker) {
-  const name = shortened(worker.name);
+  const name = shortened(set.labelOf(worker.name));
   const isLast = set.workers.every((other) => other === worker || other.state !== "active");
   return action(set, "drain", { worker: worker.name }, {
     label: "Drain", subject: `worker ${name}`, question: `Drain the worker ${name}?`, done: `${name} is being drained.`,
@@ -17,7 +17,7 @@ export function drain(set, worker) {
 }
 
 export function undrain(set, worker) {
-  const name = shortened(worker.name);
+  const name = shortened(set.labelOf(worker.name));
   return action(set, "undrain", { worker: worker.name }, {
     label: worker.state === "probation" ? "Admit" : "Undrain", subject: `worker ${name}`, done: `${name} gets partitions again.`,
   });

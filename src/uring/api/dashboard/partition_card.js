@@ -68,6 +68,7 @@ export class PartitionCard {
       if (this.#pointed >= this.set.count) this.#pointed = null;
     }
     this.#drawHeader();
+    this.root.classList.toggle("troubled", this.problems > 0);
     if (this.#body.hidden) return;
     update(this.#notices, ...this.notices.map((each) => this.#notice(each)));
     this.#number.max = this.set.count - 1;
@@ -175,10 +176,10 @@ export class PartitionCard {
     update(this.#details,
       element("span", ["served", "moving", "paused"].includes(state) ? "tag" : "tag warn", stateText),
       load && element("span", "number", load),
-      owner && element("span", "owner", having(element("i", "swatch"), { style: `background:${this.palette.colorOf(owner.name)}` }), clipped("strong", owner.name)),
+      owner && element("span", "owner", having(element("i", "swatch"), { style: `background:${this.palette.colorOf(owner.name)}` }), clipped("strong", set.labelOf(owner.name))),
       owner && clipped("muted process", processText(owner, set.now)),
       this.#chosen !== null && state === "aside" && having(actionButton(this.panel, resume(set, [number], "Retry now")), { "data-key": "retry" }),
       this.#chosen !== null && actionButton(this.panel, action));
-    this.#map.mark(number, [`Partition ${number}`, stateText, owner?.name, load].filter(Boolean).join(", "));
+    this.#map.mark(number, [`Partition ${number}`, stateText, owner && set.labelOf(owner.name), load].filter(Boolean).join(", "));
   }
 }

@@ -62,15 +62,16 @@ export function loadChart({ times, workers }, now, palette, pointed) {
   return element("div", "chart", labels("heights", figure(top), figure(top / 2), "0"), picture, labels("times", `${duration(span)} ago`, "now"));
 }
 
-function wayOf({ from, to }) {
-  if (from.length === 1 && to.length === 1 && from[0] === to[0]) return `back to ${listed(to)}`;
-  return [from.length && `from ${listed(from)}`, to.length && `to ${listed(to)}`].filter(Boolean).join(" ");
+function wayOf({ from, to }, labelOf) {
+  const named = (names) => listed([...new Set(names.map(labelOf))]);
+  if (from.length === 1 && to.length === 1 && from[0] === to[0]) return `back to ${named(to)}`;
+  return [from.length && `from ${named(from)}`, to.length && `to ${named(to)}`].filter(Boolean).join(" ");
 }
 
-export function moveList({ moves }) {
+export function moveList({ moves, labelOf }) {
   if (!moves.length) return element("p", "empty", "Nothing has moved yet.");
   const rows = moves.map((move) => {
-    const way = wayOf(move);
+    const way = wayOf(move, labelOf);
     const what = having(element("span", "clip", move.count === 1 ? partitionsText(move.ranges) : `${whole(move.count)} partitions`), { title: partitionsText(move.ranges, move.count) });
     const reason = element("span", ["crash", "failure"].includes(move.reason) ? "tag warn" : "tag", REASONS[move.reason] ?? move.reason);
     return element("li", null, element("time", null, timeOf(move.at)), what, reason, way && clipped("muted way", way));

@@ -47,7 +47,7 @@ function* badWork(set) {
   if (set.suspects.length) {
     yield { text: `${partitionsText(set.suspects)} may have crashed a worker. Suspects start one at a time.` };
   }
-  const crashing = set.workers.filter(({ state }) => state === "probation").map(({ name }) => name);
+  const crashing = set.workers.filter(({ state }) => state === "probation").map(({ name }) => set.labelOf(name));
   if (crashing.length) {
     yield { text: `${listed(crashing)} ${verb(crashing.length, "keeps", "keep")} crashing. A crashing worker receives partitions again once it has stayed up for a while.` };
   }
@@ -55,10 +55,10 @@ function* badWork(set) {
 
 function* stuck(set) {
   for (const { worker, reason, ranges } of set.idle.slice(0, EACH_MAX)) {
-    yield { text: `${partitionsText(ranges)} of ${shortened(worker)}: ${IDLE[reason] ?? reason}.` };
+    yield { text: `${partitionsText(ranges)} of ${shortened(set.labelOf(worker))}: ${IDLE[reason] ?? reason}.` };
   }
   for (const { partition, worker, seconds } of set.stopping.filter((each) => each.seconds >= STOP_SECONDS).slice(0, EACH_MAX)) {
-    yield { text: `Partition ${partition} cannot move: ${shortened(worker)} was told ${duration(seconds)} ago to stop its work.` };
+    yield { text: `Partition ${partition} cannot move: ${shortened(set.labelOf(worker))} was told ${duration(seconds)} ago to stop its work.` };
   }
 }
 

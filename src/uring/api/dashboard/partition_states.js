@@ -1,6 +1,6 @@
 // One set of GET /partitions, turned from ranges into the owner and the state of each partition.
 
-import { whole } from "./formats.js";
+import { whole, workerLabel } from "./formats.js";
 
 const RANGES_SHOWN = 6;
 
@@ -51,5 +51,7 @@ export function expand(set) {
   }
   const inState = (wanted) => states.reduce((sum, state) => sum + (state === wanted), 0);
   const counts = Object.fromEntries(Object.keys(STATES).map((state) => [state, inState(state)]));
-  return { ...set, owners, states, counts, served: set.count - sizeOf(set.unserved) - counts.idle };
+  const labels = new Map(set.workers.map((worker) => [worker.name, workerLabel(worker)]));
+  const labelOf = (name) => labels.get(name) ?? (/^\d+$/.test(name) ? "a former worker" : name);
+  return { ...set, labelOf, owners, states, counts, served: set.count - sizeOf(set.unserved) - counts.idle };
 }

@@ -1,7 +1,7 @@
 // The table of the workers of a set.
 
 import { actionButton } from "./actions.js";
-import { byName, duration, figure, timeOf, whole } from "./formats.js";
+import { byName, duration, figure, timeOf, whole, workerLabel } from "./formats.js";
 import { button, clipped, element, having, update } from "./page.js";
 import { drain, undrain } from "./partition_actions.js";
 import { rangesText } from "./partition_states.js";
@@ -10,14 +10,15 @@ const FEW = 8;
 const TOO_FULL = 1.2; // what balancing tolerates
 const loadOf = (worker) => worker.measured_load ?? 0;
 const ORDERS = {
-  Worker: (one, other) => byName(one.name, other.name),
+  Worker: (one, other) => byName(workerLabel(one), workerLabel(other)),
   Partitions: (one, other) => other.load - one.load,
   Load: (one, other) => loadOf(other) - loadOf(one),
 };
 
 export function processText(worker, now) {
   if (worker.host === null) return "earlier release";
-  return `${worker.host} · pid ${worker.pid} · up ${duration(now - worker.started_at)}`;
+  const uptime = `up ${duration(now - worker.started_at)}`;
+  return workerLabel(worker) === worker.name ? `${worker.host} · pid ${worker.pid} · ${uptime}` : uptime;
 }
 
 export class WorkerTable {
@@ -39,7 +40,7 @@ export class WorkerTable {
     const order = this.#order ?? (!isLong ? "Worker" : set.loads ? "Load" : "Partitions");
     const isUsual = (worker) => !isLong || this.#order !== null || worker.state === "active";
     const found = set.workers
-      .filter((worker) => [worker.name, worker.host, worker.pid, worker.zone].some((text) => `${text ?? ""}`.toLowerCase().includes(wanted)))
+      .filter((worker) => [workerLabel(worker), worker.host, worker.pid, worker.zone].some((text) => `${text ?? ""}`.toLowerCase().includes(wanted)))
       .sort((one, other) => isUsual(one) - isUsual(other) || ORDERS[order](one, other) || ORDERS.Worker(one, other));
     this.#filter.hidden = !isLong && !wanted;
     update(this.#count, set.workers.length > 0 && whole(set.workers.length));
@@ -67,7 +68,7 @@ export class WorkerTable {
   #row(worker, most) {
     const { card } = this, { set, panel } = card, color = card.palette.colorOf(worker.name);
     const chip = having(element("i", "swatch"), { style: `background:${color}` });
-    const name = having(button("name", () => card.chooseWorker(worker.name), chip, clipped("strong", worker.name)), { "aria-pressed": card.chosenWorker === worker.name });
+    const name = having(button("name", () => card.chooseWorker(worker.name), chip, clipped("strong", workerLabel(worker))), { "aria-pressed": card.chosenWorker === worker.name });
     const tags = [
       worker.state !== "active" && element("span", worker.state === "probation" ? "tag warn" : "tag busy", worker.state),
       worker.zone && clipped("tag", worker.zone),

@@ -9,9 +9,12 @@ import { readSets } from "./requests.js";
 const OPEN_AT_FIRST = 3;
 let cards = new Map();
 
+// An assignment has a card with its items, so its partitions start folded.
+const isOfAssignment = (name) => name.startsWith("assignments:");
+
 function draw(data) {
-  const sets = data ?? [];
-  cards = new Map(sets.map(({ name }, place) => [name, cards.get(name) ?? new PartitionCard(panel, name, place < OPEN_AT_FIRST)]));
+  const sets = (data ?? []).toSorted((one, other) => isOfAssignment(one.name) - isOfAssignment(other.name));
+  cards = new Map(sets.map(({ name }, place) => [name, cards.get(name) ?? new PartitionCard(panel, name, place < OPEN_AT_FIRST && !isOfAssignment(name))]));
   panel.root.hidden = data ? !data.length : !panel.error;
   const absent = !data && element("section", "card", element("h3", null, "Partitions"), element("p", "empty", panel.absence));
   update(panel.root, absent, ...[...cards.values()].map((card) => card.root));

@@ -8,7 +8,7 @@ import { $, clipped, element, empty, having, icon, link, update, write } from ".
 import { Panel } from "./panels.js";
 import { read } from "./requests.js";
 
-const FEW = 5;
+const FEW = 6;
 const ERROR_CHARACTERS = 200;
 
 export function problemsOf({ overdue, running, processes, last, paused, crashes, crashing, hanging }) {

@@ -1,20 +1,21 @@
-// The timers on the page for jobs: the sets with their counts, and the timers that a search finds.
+// The timers that a search on the page for jobs finds.
 
-import { byName, exactDuration, whole } from "./formats.js";
-import { retryFailedButton, setPath } from "./job_actions.js";
+import { byName, exactDuration } from "./formats.js";
+import { setPath } from "./job_actions.js";
 import { jobsLink, route, view } from "./job_links.js";
 import { pager, stateTag, table, timetable, when } from "./job_parts.js";
-import { $, clipped, element, having, link, update } from "./page.js";
+import { $, clipped, element, empty, having, link, update } from "./page.js";
 import { Panel } from "./panels.js";
-import { read } from "./requests.js";
+import { look, read } from "./requests.js";
+import { retryFailedButton } from "./set_actions.js";
 import { timerPanel } from "./timers.js";
 
 const PAGE = 50, PAGE_OF_EACH_SET = 10;
 const EVERY_MS = 3000, EVERY_MS_OF_A_SCAN = 60_000;
 const SEARCH_MS = 500, SCAN_MS = 5000; // after this, a page is shown as far as it is filled
-const COUNTED = ["waiting", "running", "limited", "late", "failed"];
 let cursors = [""]; // of this page and those before it
 let pagedLink = "";
+let pagesWithin = false; // whether the cursors belong to a search anywhere in the names
 
 const allSets = () => (timerPanel.data ?? []).toSorted((one, other) => byName(one.name, other.name));
 
@@ -32,8 +33,8 @@ function question() {
 }
 
 // The node examines a limited number of keys in each request.
-async function readPage(set, cursor, size, asked) {
-  const { q, within, state } = route(), timers = [], deadline = Date.now() + (within ? SCAN_MS : SEARCH_MS);
+async function readPage(set, cursor, size, within, asked) {
+  const { q, state } = route(), timers = [], deadline = Date.now() + (within ? SCAN_MS : SEARCH_MS);
   do {
     const query = new URLSearchParams({ [within ? "contains" : "prefix"]: q, state: state || "all", cursor, limit: size - timers.length });
     const page = await read(`${setPath(set, "list")}?${query}`);
@@ -43,11 +44,28 @@ async function readPage(set, cursor, size, asked) {
   return { set, timers, cursor, isFull: timers.length === size };
 }
 
+// The node's answer names the similar sets.
+async function absenceOf(set) {
+  if (!set || allSets().some(({ name }) => name === set)) return null;
+  const answer = await look(`/timers/${encodeURIComponent(set)}`);
+  return answer.code === 404 ? answer.body.detail : null;
+}
+
 async function readPages() {
-  const asked = question(), sets = searchedSets(), isSingle = sets.length === 1;
-  listPanel.everyMs = route().within ? EVERY_MS_OF_A_SCAN : EVERY_MS;
-  const pages = sets.map((set) => readPage(set, isSingle ? cursors.at(-1) : "", isSingle ? PAGE : PAGE_OF_EACH_SET, asked));
-  return { asked, pages: await Promise.all(pages) };
+  const asked = question(), sets = searchedSets(), isSingle = sets.length === 1, { set: chosen, q } = route(), began = Date.now();
+  const cursor = isSingle ? cursors.at(-1) : "";
+  let within = cursor ? pagesWithin : Boolean(route().within);
+  const missing = sets.length > 0 && await absenceOf(chosen);
+  if (missing) return { asked, missing, pages: [] };
+  const readAll = () => Promise.all(sets.map((set) => readPage(set, cursor, isSingle ? PAGE : PAGE_OF_EACH_SET, within, asked)));
+  let pages = await readAll();
+  if (q && !within && !cursor && asked === question() && pages.every((page) => !page.timers.length && !page.cursor)) {
+    within = true;
+    pages = await readAll();
+  }
+  pagesWithin = within;
+  listPanel.everyMs = within && Date.now() - began > SEARCH_MS * 2 ? EVERY_MS_OF_A_SCAN : EVERY_MS;
+  return { asked, within, pages };
 }
 
 function result({ error, claim, last }) {
@@ -57,12 +75,12 @@ function result({ error, claim, last }) {
 }
 
 function timerRow(set, timer) {
-  const { name, state, next, claim, last } = timer, latest = claim ?? last;
-  return [name, link(jobsLink({ set, timer: name }), name), stateTag(state), timer.due !== null && timetable(timer), next && when(next), latest && when(latest.started), result(timer)];
+  const { name, status, next, claim, last } = timer, latest = claim ?? last;
+  return [name, link(jobsLink({ set, timer: name }), name), stateTag(status), timer.due !== null && timetable(timer), next && when(next), latest && when(latest.started), result(timer)];
 }
 
-function drawPage({ set, timers, cursor, isFull }, isSingle) {
-  const { q, within, state } = route();
+function drawPage({ set, timers, cursor, isFull }, isSingle, within) {
+  const { q, state } = route();
   const turn = (change) => () => { change(); listPanel.redraw(); listPanel.refresh(); };
   const hasFailed = !within && (state === "failed" ? timers.length : q && timers.some((each) => each.can_retry));
   const made = element("div", "found",
@@ -74,46 +92,34 @@ function drawPage({ set, timers, cursor, isFull }, isSingle) {
   return having(made, { "data-key": set });
 }
 
-function searchNote(isEmpty) {
-  const { q, within, state } = route();
+function searchNote(isEmpty, within) {
+  const { q, state, within: isAsked } = route();
   const isHistoric = q || state === "succeeded" || state === "cancelled";
   return (isEmpty || q) && element("p", "empty",
     isEmpty && `No timer matches.${isHistoric ? " Finished and cancelled timers are found only if their set has keep=." : ""} `,
-    q && (within ? link(jobsLink({ ...route(), within: "" }), "Search only the beginning of names") : link(jobsLink({ ...route(), within: "1" }), "Search anywhere in the names of timers")));
+    q && within && !isAsked && !isEmpty && "No name begins with this text, so these timers have it elsewhere in their names.",
+    q && isAsked && link(jobsLink({ ...route(), within: "" }), "Search the beginning of names first"),
+    q && !within && link(jobsLink({ ...route(), within: "1" }), "Search anywhere in the names of timers"));
 }
 
 function drawTimers(data, panel) {
   const sets = searchedSets(), pages = data?.asked === question() ? data.pages : null;
+  empty("set-missing", pages && data.missing ? `Not found: ${data.missing}` : "");
   if (!sets.length || !pages) return update($("job-timer-list"), sets.length > 0 && element("p", "empty", panel.absence));
+  if (data.missing) return update($("job-timer-list"));
   const shown = pages.filter(({ timers, cursor }) => timers.length || cursor || cursors.length > 1);
-  update($("job-timer-list"), ...shown.map((page) => drawPage(page, sets.length === 1)), searchNote(!shown.length));
-}
-
-function setRow(set) {
-  const { name, workers, failed } = set;
-  const count = (state) => set[state] ? having(link(jobsLink({ set: name, state }), whole(set[state])), { "aria-label": `${whole(set[state])} ${state} in ${name}` }) : "0";
-  return [name, link(jobsLink({ set: name }), name), whole(workers), ...COUNTED.map(count), failed > 0 && retryFailedButton(timerPanel, name, "")];
-}
-
-function backlogRows({ name, backlogs = [] }) {
-  return backlogs.map(({ key, due, running }) => [`${name}/${key}`, clipped(null, key), name, whole(due), whole(running)]);
+  update($("job-timer-list"), ...shown.map((page) => drawPage(page, sets.length === 1, data.within)), searchNote(!shown.length, data.within));
 }
 
 let drawnSets = "";
 
-function drawSets(data, panel) {
+// The list follows the sets, and shows immediately that one was paused or resumed.
+function followSets() {
   if (view() !== "list") return;
-  const { show, set, q, state } = route(), sets = allSets().filter(({ name }) => !set || name === set);
-  $("job-timers").hidden = show === "schedules" || state === "paused";
-  update($("job-sets"),
-    !q && !state && table("Sets of timers", ["Set", "Workers", "Waiting", "Running", "Limited", "Late", "Failed", ""], sets.map(setRow)),
-    !q && !state && table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running"], sets.flatMap(backlogRows)),
-    !set && !sets.length && element("p", "empty", data ? "There are no timers." : panel.absence));
-  update($("job-set"), set && link(jobsLink({ ...route(), set: "", show: "timers" }), "All sets"));
-  const names = JSON.stringify(searchedSets());
+  const names = JSON.stringify([searchedSets(), allSets().filter(({ paused }) => paused).map(({ name }) => name)]);
   if (drawnSets !== names) listPanel.refresh();
   drawnSets = names;
 }
 
 export const listPanel = new Panel("job-timers", EVERY_MS, readPages, drawTimers);
-timerPanel.alsoDraw(null, drawSets);
+timerPanel.alsoDraw(null, followSets);

@@ -1,0 +1,92 @@
+// The buttons that steer a whole set of timers.
+
+import { actionButton, post } from "./actions.js";
+import { counted, listed, shortened, whole } from "./formats.js";
+import { setPath } from "./job_actions.js";
+import { read } from "./requests.js";
+
+const KEEP_OPEN = "Keep this tab open until that is confirmed.";
+const OUTBOX = "Timers that are still in an application's outbox are not seen, and will run.";
+const FAILED_PAGE = 200;
+
+export const ignoredText = (processes) => `These workers are too old to pause, and continue to run timers: ${listed(processes)}. Stop or upgrade them.`;
+
+const setButton = (panel, set, action) => actionButton(panel, { prefix: `timers/${set}/`, ...action });
+const beginning = (prefix) => prefix && `whose names begin with “${shortened(prefix)}”`;
+
+export function pauseButton(panel, { name, paused }) {
+  const subject = shortened(name);
+  if (paused) return setButton(panel, name, { label: "Resume", subject, path: setPath(name, "resume"), done: `The timers of ${subject} run again.` });
+  async function send() {
+    const { ignored_by: processes } = await post(setPath(name, "pause"));
+    return processes.length ? { warning: `${subject} is paused. ${ignoredText(processes)}` } : `${subject} is paused.`;
+  }
+  return setButton(panel, name, {
+    label: "Pause", subject, send, question: `Pause the timers of ${subject}?`,
+    effect: "Running jobs continue. No other run starts until you resume the set, and no timer is lost.",
+  });
+}
+
+// Adds up the counts that request(cursor) returns for each page.
+async function countPages(request, progress) {
+  let count = 0;
+  let cursor = "";
+  while (cursor !== null) {
+    progress(count);
+    const page = await request(cursor);
+    count += page.count;
+    cursor = page.cursor;
+  }
+  return count;
+}
+
+// An action on many timers counts them, asks, and then shows its progress.
+function bulkAction({ countPage, changePage, verb, past, chosen, effect, absence }) {
+  return async (progress) => {
+    const total = await countPages(countPage, (count) => progress(`Counting the timers: ${whole(count)} …`));
+    if (!total) return { obstacle: absence };
+    async function send() {
+      let changed = 0;
+      try {
+        const count = await countPages(changePage, (soFar) => {
+          changed = soFar;
+          progress(`${whole(soFar)} of ${counted(Math.max(total, soFar), "timer")} ${past} …`);
+        });
+        return `${counted(count, "timer is", "timers are")} ${past}.`;
+      } catch (error) {
+        if (changed) error.progress = `${counted(changed, "timer was", "timers were")} ${past} before that.`;
+        throw error;
+      }
+    }
+    return { label: `${verb} ${counted(total, "timer")}`, question: `${verb} ${counted(total, "timer")} ${chosen}?`, effect: `${effect} ${KEEP_OPEN}`, send };
+  };
+}
+
+// choose() returns the prefix and the concurrency key at the time of the click.
+export function cancelManyButton(panel, set, subject, choose) {
+  function prepare(progress) {
+    const { prefix = "", key } = choose();
+    const request = (more) => post(setPath(set, "cancel-many"), { prefix, concurrency_key: key || undefined, ...more });
+    const conditions = [key && `with the concurrency key “${shortened(key)}”`, beginning(prefix)].filter(Boolean);
+    return bulkAction({
+      countPage: (cursor) => request({ cursor, dry_run: true }), changePage: (cursor) => request({ cursor }),
+      verb: "Cancel", past: "cancelled", chosen: [`of ${shortened(set)}`, ...conditions].join(" "), absence: `No timer matches. ${OUTBOX}`,
+      effect: `${conditions.length ? "They" : "These are all timers of the set. They"} are deleted with their data. Running jobs continue, and are not retried. ${OUTBOX}`,
+    })(progress);
+  }
+  return setButton(panel, set, { label: "Cancel timers …", subject, prepare });
+}
+
+export function retryFailedButton(panel, set, prefix) {
+  async function countPage(cursor) {
+    const page = await read(`${setPath(set, "list")}?${new URLSearchParams({ prefix, state: "failed", cursor, limit: FAILED_PAGE })}`);
+    return { count: page.timers.filter((timer) => timer.can_retry).length, cursor: page.cursor };
+  }
+  const chosen = `of ${shortened(set)} ${beginning(prefix)}`.trim();
+  const prepare = bulkAction({
+    countPage, changePage: (cursor) => post(setPath(set, "retry-failed"), { prefix, cursor }),
+    verb: "Retry", past: "due again", chosen, absence: "No timer has a failed run to retry.",
+    effect: "Their failed runs start again now, with the same IDs and due times.",
+  });
+  return setButton(panel, set, { label: prefix ? "Retry matching failed" : "Retry all failed", subject: `timers ${chosen}`, prepare });
+}

@@ -1,0 +1,70 @@
+// The sets of timers on the page for jobs: a table of all of them, or the chosen one with its buttons.
+
+import { counted, shortened, timeOf, whole } from "./formats.js";
+import { jobsLink, route, view } from "./job_links.js";
+import { stateTag, table } from "./job_parts.js";
+import { $, clipped, element, having, icon, link, update, write } from "./page.js";
+import { cancelManyButton, ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
+import { byUrgency, latenessOf, timerPanel } from "./timers.js";
+
+// The heading of each count, with its field and the filter that lists its timers.
+const COUNTS = {
+  Waiting: ["waiting", "waiting"], Running: ["running", "running"], Limited: ["limited", "limited"], Late: ["late", "late"],
+  Retrying: ["retrying", "failed"], "Given up": ["given_up", "failed"],
+};
+let shownSet = "";
+
+function setRow(set) {
+  const { name, workers, failed, paused } = set;
+  const count = ([heading, [field, state]]) => !set[field] ? "0"
+    : having(link(jobsLink({ set: name, state }), whole(set[field])), { "aria-label": `${whole(set[field])} ${heading.toLowerCase()} in ${name}` });
+  const title = element("span", null, link(jobsLink({ set: name }), name), " ", paused ? stateTag("paused") : set.late > 0 && stateTag("late"));
+  return [name, title, whole(workers), ...Object.entries(COUNTS).map(count), failed > 0 && retryFailedButton(timerPanel, name, "")];
+}
+
+function backlogRows({ name, backlogs = [] }) {
+  const cancel = (key) => cancelManyButton(timerPanel, name, `with the key ${shortened(key)}`, () => ({ key }));
+  return backlogs.map(({ key, due, running }) => [`${name}/${key}`, clipped(null, key), name, whole(due), whole(running), cancel(key)]);
+}
+
+const notice = (text, isIntended) => text && element("p", isIntended ? "notice intended" : "notice", icon(isIntended ? "pause" : "warn"), element("span", null, text));
+
+function pauseText({ pause, held }) {
+  const origin = pause.since ? `was paused at ${timeOf(pause.since)} by ${shortened(pause.by)}` : "is paused";
+  return `This set ${origin}. ${counted(held, "due timer waits", "due timers wait")} until you resume it.`;
+}
+
+function drawChosen(set) {
+  $("one-set").hidden = !set;
+  if (!set) return;
+  if (shownSet !== set.name) $("cancel-many").reset();
+  shownSet = set.name;
+  const ignoredBy = set.pause?.ignored_by ?? [];
+  const chosen = () => ({ prefix: $("cancel-prefix").value, key: $("cancel-key").value });
+  write("h-set", set.name);
+  update($("set-state"), set.paused && stateTag("paused"));
+  update($("set-actions"), pauseButton(timerPanel, set));
+  update($("set-notices"),
+    notice(set.paused && pauseText(set), true),
+    notice(ignoredBy.length > 0 && ignoredText(ignoredBy)),
+    notice(latenessOf(set)));
+  update($("cancel-action"), cancelManyButton(timerPanel, set.name, `of ${shortened(set.name)}`, chosen));
+}
+
+function draw(data, panel) {
+  if (view() !== "list") return;
+  const { show, set, q, state } = route(), all = (data ?? []).toSorted(byUrgency);
+  const chosen = all.find(({ name }) => name === set), sets = chosen ? [chosen] : all;
+  $("job-timers").hidden = show === "schedules" || state === "paused" && !all.some(({ paused }) => paused);
+  drawChosen(chosen);
+  const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
+  update($("job-sets"),
+    table("Sets of timers", ["Set", "Workers", ...Object.keys(COUNTS), ""], listed.map(setRow)),
+    table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running", ""], listed.flatMap(backlogRows)),
+    !set && !sets.length && element("p", "empty", data ? "There are no timers." : panel.absence));
+  update($("job-set"), set && link(jobsLink({ ...route(), set: "", show: "timers" }), "All sets"));
+}
+
+timerPanel.alsoDraw("one-set", draw);
+$("cancel-many").addEventListener("submit", (event) => event.preventDefault());
+$("cancel-many").addEventListener("keydown", ({ key, target }) => key === "Enter" && target.matches("input") && $("cancel-action").firstChild.click());
