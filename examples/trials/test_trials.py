@@ -1,6 +1,7 @@
 """Each test has a node and empty tables.  ``uring_node.advance`` runs the jobs that become due."""
 
 import asyncio
+import time
 from collections.abc import Iterator
 
 import pytest
@@ -39,6 +40,14 @@ def test_subscription_during_an_outage_ends_the_trial(
     assert web.get("/tenants/acme").json()["state"] == "subscribed"
 
 
+def test_subscriber_is_polled(web: TestClient) -> None:
+    web.post("/tenants/acme/subscription")
+    deadline = time.monotonic() + 60
+    while not web.get("/tenants/acme").json()["polls"]:
+        assert time.monotonic() < deadline, "no worker has polled the subscriber"
+        time.sleep(0.05)
+
+
 def test_service_is_not_ready_during_an_outage(web: TestClient, uring_node: UringNode) -> None:
     assert web.get("/ready").status_code == 200
     with uring_node.unreachable():
@@ -66,6 +75,7 @@ def test_tenants_get_their_own_invitations(web: TestClient, uring_node: UringNod
     web.post("/tenants", json=ACME | {"name": "zeta"})
     addresses = [f"guest{number}@example.org" for number in range(5)]
     web.post("/tenants/acme/invitations", json={"addresses": addresses})
+    uring_node.advance(seconds=1)  # on SQLite, running jobs would delay the next request's relay
     web.post("/tenants/zeta/invitations", json={"addresses": ["ada@example.org"]})
     uring_node.advance(seconds=1)
     assert len(web.get("/tenants/acme").json()["messages"]) == 5

@@ -1,4 +1,4 @@
-"""The settings.  Without the setting URING, the variable URING_ENDPOINTS names the cluster."""
+"""The settings.  The variable URING_ENDPOINTS names the cluster."""
 
 import os
 from pathlib import Path
@@ -27,6 +27,12 @@ else:
         "NAME": DATA / "shop.sqlite3",
         "OPTIONS": {"transaction_mode": "IMMEDIATE"},
     }
+
+if "SENTRY_DSN" in os.environ:
+    import sentry_sdk
+
+    sentry_sdk.init(traces_sample_rate=1.0)
+    URING = {"INSTRUMENT": ["sentry"]}
 
 CELERY_BEAT_SCHEDULE = {"cancel-unpaid": {"task": "shop.tasks.cancel_unpaid", "schedule": 60}}
 CELERY_BROKER_URL = os.environ.get("CELERY_BROKER_URL", "filesystem://")

@@ -15,7 +15,7 @@ from sqlalchemy.ext.asyncio import AsyncSession
 
 from uring.errors import Unavailable
 
-from .database import Session, client, database, engine
+from .database import Session, client, database, engine, subscribers
 from .jobs import Invitation, invitations, reports, trials
 from .models import Message, Tenant
 
@@ -77,6 +77,7 @@ async def subscribe(name: str) -> None:
     async with Session.begin() as session:
         (await find(session, name)).state = "subscribed"
         await trials.cancel(session, name)
+        await subscribers.add(session, name)
 
 
 @app.put("/tenants/{name}/report")
@@ -108,7 +109,11 @@ async def show(name: str) -> dict[str, object]:
     async with Session() as session:
         tenant = await find(session, name)
         texts = select(Message.text).where(Message.tenant == name).order_by(Message.id)
-        return {"state": tenant.state, "messages": list(await session.scalars(texts))}
+        return {
+            "state": tenant.state,
+            "polls": tenant.polls,
+            "messages": list(await session.scalars(texts)),
+        }
 
 
 async def find(session: AsyncSession, name: str) -> Tenant:

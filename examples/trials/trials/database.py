@@ -18,6 +18,15 @@ engine = create_async_engine(os.environ.get("DATABASE_URL", f"sqlite+aiosqlite:/
 Session = async_sessionmaker(engine)
 client = Client()  # URING_ENDPOINTS names the cluster
 database = AsyncDatabase(client, Session, Base.metadata)
+subscribers = database.assignments("subscribers")  # adds its table to the metadata
+
+if "SENTRY_DSN" in os.environ:
+    import sentry_sdk
+
+    from uring.integrations.sentry import instrument
+
+    sentry_sdk.init(traces_sample_rate=1.0)
+    instrument(client)
 
 
 async def create_tables() -> None:

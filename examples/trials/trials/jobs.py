@@ -5,8 +5,9 @@ from dataclasses import dataclass
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from uring.client.asyncio import RateLimit, TimerRun
+from uring.integrations.sqlalchemy import AsyncOwnedItem
 
-from .database import client, database
+from .database import client, database, subscribers
 from .models import Message, Tenant
 
 
@@ -42,3 +43,12 @@ def mail_quota(tenant: str) -> RateLimit:
 @invitations.handler(per_key=2, rate_limit=mail_quota, retries=10, backoff=(1, 600))
 async def invite(run: TimerRun[Invitation], session: AsyncSession) -> None:
     session.add(Message(tenant=run.concurrency_key, text=f"You have invited {run.data.address}"))
+
+
+# Each subscriber is polled by one worker, and moves to another if that one dies.
+@subscribers.handler
+async def poll(subscriber: AsyncOwnedItem) -> None:
+    while subscriber.is_held:
+        async with subscriber.transaction() as session:
+            (await session.get_one(Tenant, subscriber.name)).polls += 1
+        await subscriber.wait_lost(60)

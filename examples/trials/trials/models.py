@@ -14,6 +14,8 @@ class Tenant(Base):
     name: Mapped[str] = mapped_column(primary_key=True)
     state: Mapped[str] = mapped_column(default="trial")
     """One of "trial", "subscribed" and "expired"."""
+    polls: Mapped[int] = mapped_column(default=0)
+    """How often a subscriber's account has been polled."""
 
 
 class Message(Base):
