@@ -95,7 +95,10 @@ _FINDINGS = {
         "A worker has crashed repeatedly, so it receives no partitions until it is stable.",
         "Check the worker's log.",
     ),
-    Kind.PAUSED: ("An operator has paused partitions.", "`uring partitions resume`"),
+    Kind.PAUSED: (
+        "An operator has paused partitions or timers.",
+        "`uring partitions resume`, `uring timers resume`",
+    ),
     Kind.IDLE: (
         f"A worker has not started its partitions within {BEGIN_SECONDS:g} s "
         f"({BEGIN_BY_LOAD_SECONDS:g} s when balancing by load). The finding also appears if the "

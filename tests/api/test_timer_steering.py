@@ -3,6 +3,7 @@
 from tests.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
 from uring.api.schema import timer_actions, timer_steering
+from uring.diagnosis.jobs import check_timers
 from uring.engine.requests import write
 from uring.keyspace.commands import Grant
 from uring.recipes.due_times import Timetable
@@ -49,6 +50,8 @@ class StatusTests(SteeringTestCase):
         self.assertEqual(statuses.pop("hourly"), "waiting")
         self.assertEqual(list(statuses.values()), list(statuses))
         self.assertEqual(await self.counts("failed", "retrying", "given_up"), [3, 1, 1])
+        *_, finding = check_timers(await self.read("/timers"))
+        self.assertIn("(1 retrying, 1 given up)", finding.text)
         self.assertEqual(await self.names(state="retrying"), ["retrying"])
         self.assertEqual(await self.names(state="given_up"), ["given up"])
 
@@ -73,6 +76,8 @@ class PauseTests(SteeringTestCase):
         self.assertCountEqual(await self.names(state="paused"), ["a", "b"])
         self.assertCountEqual(await self.names(state="waiting"), ["a", "b", "d"])
         self.assertEqual(await self.names(state="late") + await self.names(state="limited"), [])
+        (finding,) = check_timers(await self.read("/timers"))
+        self.assertEqual(finding.text, "the set is paused, which holds back 3 timers")
         await self.post("resume")
         self.assertEqual(await self.counts(*fields), [False, 3, 0, 0, 4])
         self.assertEqual([*(await self.statuses()).values()], ["late"] * 3 + ["waiting"])

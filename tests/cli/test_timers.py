@@ -27,7 +27,7 @@ class TimerTests(CommandTestCase):
         self.assertEqual(stored["due"], "2200-07-01T08:00:00+02:00")
         self.assertEqual(self.client.timers("mail").get("order/17").data, {"order": 17})
         self.timers("set", "mail", "report", "--every=365d")
-        self.assertEqual(self.objects("list", "mail", "order/"), [stored])
+        self.assertEqual(self.objects("list", "mail", "order/"), [stored | {"status": "waiting"}])
         self.assertIn('{"order":17}', self.timers("show", "mail", "order/17"))
         self.assertRegex(self.timers("list", "mail"), r"order/17 +once .*\nreport +every ")
         self.assertRegex(self.timers(), r"\nmail +0 +2 +0 +0 +0 ")
@@ -45,7 +45,7 @@ class TimerTests(CommandTestCase):
         self.addCleanup(finish.set)
         timers.start(lambda run: runs.put(run) or finish.wait())
         runs.get(timeout=WAIT_SECONDS)
-        self.assertRegex(self.timers("list", "mail"), r"ada .* ok\n")
+        self.assertRegex(self.timers("list", "mail"), r"ada .* running\n")
         finish.set()
 
     def test_keep_0_deletes_the_history_without_a_worker(self):

@@ -129,6 +129,9 @@ class EtcdEngineTests(WorkerTestCase):
         request("cancel", {"timer": "b"})
         self.assertEqual([it["name"] for it in request("list?state=cancelled")["timers"]], ["b"])
         self.assertEqual(request("show?timer=a7")["error"], None)
+        self.assertEqual(request("pause", {}), {"ignored_by": []})
+        self.assertEqual(request("show?timer=a7")["status"], "paused")
+        self.assertEqual(request("cancel-many", {"prefix": "a"}), {"count": 45, "cursor": None})
 
     @slow
     async def test_timers_without_a_process(self) -> None:
@@ -137,6 +140,11 @@ class EtcdEngineTests(WorkerTestCase):
         async with Client(self.etcd, reactor=self.reactor) as direct:
             self.assertEqual((await direct.timers("mail").get("a")).data, 17)
         self.assertRegex(await self.uring("--text", "timers"), r"mail +0 +1 ")
+        await self.uring("timers", "pause", "mail")
+        self.assertIn("paused", await self.uring("--text", "timers"))
+        await self.uring("timers", "resume", "mail")
+        await self.uring("timers", "trigger", "mail", "a")
+        await self.uring("timers", "cancel-many", "mail", "b", "--yes", warns="outbox")
         await self.uring("timers", "cancel", "mail", "a")
         await self.uring("schedules", "pause", "a", code=1, warns="no schedule")
 

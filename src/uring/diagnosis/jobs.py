@@ -9,6 +9,7 @@ from typing import Any
 from uring.diagnosis.findings import Finding, Kind
 from uring.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
 from uring.recipes.problems import ProcessProblems
+from uring.recipes.timer_status import GIVEN_UP
 
 _PROCESSES_MAX = 5
 _WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
@@ -103,6 +104,8 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
     name = shlex.quote(found["name"])
     look = f"uring timers list {name} --failed"
     cancel = f"uring timers cancel {name} TIMER"
+    if found.get("paused"):
+        yield _paused_set(found)
     if found["crashing"]:
         text = f"the process of {_timers(found['crashing'])} has died in several attempts in a row"
         advice = f"{look}  # {_WHY_IT_ENDS}", f"{cancel}  # prevents further attempts"
@@ -126,9 +129,32 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         text = f"{_timers(found['late'])} should have started, up to {found['overdue']} s ago"
         yield finding(Kind.OVERDUE, "late", f"{text}: {reason}", remedy)
     if found["examples"]["failed"]:
-        text = f"the last attempt of {_timers(found['failed'])} has failed"
+        text = f"the last attempt of {_timers(found['failed'])} has failed{_prospects(found)}"
         remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
         yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def _paused_set(found: Mapping[str, Any]) -> Finding:
+    pause = found["pause"]
+    evidence = [f"paused by {pause['by']}" if pause["by"] else ""]
+    evidence += (
+        f"the worker {process} is older than 0.6, and ignores the pause"
+        for process in pause["ignored_by"][:_PROCESSES_MAX]
+    )
+    return Finding(
+        Kind.PAUSED,
+        f"timers {found['name']!r}",
+        f"the set is paused, which holds back {_timers(found['held'])}",
+        evidence,
+        [f"uring timers resume {shlex.quote(found['name'])}"],
+    )
+
+
+def _prospects(found: Mapping[str, Any]) -> str:
+    """Nodes before 0.6 do not tell whether failed timers are retried."""
+    counts = {"retrying": found.get("retrying"), GIVEN_UP: found.get("given_up")}
+    parts = [f"{count} {status}" for status, count in counts.items() if count]
+    return f" ({', '.join(parts)})" if parts else ""
 
 
 def check_processes(processes: Iterable[ProcessProblems]) -> Iterator[Finding]:

@@ -53,7 +53,7 @@ _SCHEDULES = {
     "processes": ("schedule_processes", "Processes running a schedule"),
 }
 _TIMERS = {
-    "waiting": ("timers_waiting", "Timers not yet due"),
+    "waiting": ("timers_waiting", "Timers that wait to start, due or not"),
     "late": ("timers_late", f"Timers at least {OVERDUE_SECONDS} s overdue"),
     "limited": ("timers_limited", "Due timers that wait only for per_key or rate_limit"),
     "overdue": ("timers_overdue_seconds", "How late the most overdue timer is; 0 if none"),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from collections import Counter
 from collections.abc import Iterable
 from datetime import datetime
@@ -12,9 +11,10 @@ from typing import IO, Any
 
 import click
 import msgspec
-from attrs import asdict, frozen
+from attrs import asdict
 
 from uring.cli import exit_codes
+from uring.cli.commands.timer_steering import cancel_many, pause, resume, set_argument
 from uring.cli.exit_codes import Stop
 from uring.cli.job_history import ALL_TRACEBACKS, show_history, traceback_text
 from uring.cli.json_input import read_document
@@ -36,7 +36,9 @@ from uring.cli.parameter_types import (
     literal_prefix,
     name_of,
 )
+from uring.cli.progress import warn
 from uring.cli.settings import Settings
+from uring.cli.timer_sets import read_workers, unknown_set, warn_if_misspelt, warn_if_unknown
 from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
@@ -47,13 +49,10 @@ from uring.client.sync import Client
 from uring.inputs.files import InputError
 from uring.inputs.units import format_duration, parse_duration
 from uring.recipes.due_times import find_zone
-from uring.recipes.schedules.views import OVERDUE_SECONDS
 from uring.recipes.timer_history import SetOptions, keep_of
-from uring.recipes.timer_limits import PublishedLimits
-from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
+from uring.recipes.timers import Keys, Record
 from uring.runtime import threaded
 
-_set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")
 _replace = click.option(
     "--replace/--no-replace",
@@ -69,6 +68,11 @@ def timers(context: click.Context) -> None:
     context.obj.accepts_etcd = True
     if context.invoked_subcommand is None:
         context.invoke(list_)
+
+
+timers.add_command(pause)
+timers.add_command(resume)
+timers.add_command(cancel_many)
 
 
 @timers.command("list")
@@ -101,11 +105,13 @@ def list_(
         found = list(islice((each for each in named if each and each.error), limit))
     else:
         found = of_set.list(prefix, limit=limit)
+    if not found:
+        warn_if_unknown(client, set_name)
+    workers = read_workers(client, set_name, prefix)
     if settings.json:
         for each in found:
-            show_json(asdict(each, recurse=False))
+            show_json(asdict(each, recurse=False) | {"status": workers.status(each)})
         return
-    workers = _read_workers(client, set_name, prefix)
     heads = ["name", "when", "due", "state"]
     rows: list[list[str | None]] = [
         [it.name, _when(it), local_time(it.due.timestamp()), workers.condition(it)] for it in found
@@ -117,25 +123,29 @@ def list_(
     show_table(rows, *heads)
     if not (prefix or failed or len(found) == limit):  # only then are the backlogs complete
         due = Counter(
-            it.concurrency_key for it in found if it.concurrency_key and workers.wait(it) >= 0
+            it.concurrency_key for it in found if it.concurrency_key and workers.is_due(it)
         )
         _show_backlogs([{"name": set_name, "backlogs": workers.limits.largest(due)}])
 
 
 @timers.command("show")
-@_set
+@set_argument
 @_name
 @with_client
 def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
     """Show the timer NAME, with its data, last error and traceback."""
     of_set = client.timers(set_name)
     if (found := of_set.get(name)) is None:
-        raise _missing(set_name, name, has_history=bool(of_set.history(name)))
+        raise _missing(client, set_name, name, has_history=bool(of_set.history(name)))
+    workers = read_workers(client, set_name, name)
+    record = Record.of(client.get(Keys(set_name).timer + name, detail=True))
+    run_id = record and record.run_id
     lines = {
         "name": found.name,
         "when": _when(found),
         "due": local_time(found.due.timestamp()),
-        "state": _read_workers(client, set_name, name).condition(found),
+        "state": workers.condition(found),
+        "run id": run_id,
         "attempts": found.attempts,
         **({"snoozes": found.snoozes} if found.snoozes else {}),
         **({"key": found.concurrency_key} if found.concurrency_key else {}),
@@ -144,11 +154,12 @@ def show_(client: Client, settings: Settings, set_name: str, name: str) -> None:
     text = "\n".join(f"{label:9} {one_line(value)}" for label, value in lines.items())
     if found.traceback:
         text += f"\n\n{traceback_text(found.traceback)}"
-    show(settings, asdict(found, recurse=False), text)
+    further = {"status": workers.status(found), "run_id": run_id}
+    show(settings, asdict(found, recurse=False) | further, text)
 
 
 @timers.command()
-@_set
+@set_argument
 @_name
 @ALL_TRACEBACKS
 @with_client
@@ -161,13 +172,14 @@ def history(
     """
     runs = client.timers(set_name).history(name)
     if not (runs or _stored_keep(client, set_name)):
+        warn_if_unknown(client, set_name)
         advice = "turn it on with keep= or `uring timers keep`"
         raise Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} keeps no history; {advice}")
     show_history(settings, runs, all_tracebacks)
 
 
 @timers.command()
-@_set
+@set_argument
 @click.argument("duration", required=False, type=Duration(0, DELAY_SECONDS_MAX))
 @with_client
 def keep(client: Client, settings: Settings, set_name: str, duration: float | None) -> None:
@@ -176,7 +188,7 @@ def keep(client: Client, settings: Settings, set_name: str, duration: float | No
     A DURATION of 0 turns the history off, and deletes the stored entries.  A program that passes
     `keep=` to `client.timers()` overwrites this setting when it starts.
     """
-    client.timers(set_name)  # checks the name
+    warn_if_misspelt(client, set_name)
     if duration == 0:
         threaded.run(delete_history(client._core._context, Keys(set_name)))
     elif duration is not None:
@@ -197,7 +209,7 @@ def _parse_time(text: str) -> datetime:
 
 
 @timers.command("set")
-@_set
+@set_argument
 @_name
 @click.option("--after", type=Duration(), help="Run once, after this delay.")
 @click.option(
@@ -234,12 +246,13 @@ def set_(
         if zone is None:
             raise click.UsageError("--at needs an offset, such as Z or +01:00, or else --zone")
         options["at"] = options["at"].replace(tzinfo=find_zone(check_zone(zone)))
+    warn_if_misspelt(client, set_name)
     timer = client.timers(set_name).set(name, zone="UTC" if zone is None else zone, **options)
     show(settings, asdict(timer, recurse=False), local_time(timer.due.timestamp()))
 
 
 @timers.command("set-many")
-@_set
+@set_argument
 @click.argument("file", type=UserFile("rb"), default="-")
 @_replace
 @with_client
@@ -259,6 +272,7 @@ def set_many(
             _parse_options(options)
         except ValueError as error:
             raise InputError(name_of(file), f"the timer {name!r}: {error}") from None
+    warn_if_misspelt(client, set_name)
     client.timers(set_name).set_many(document, replace=replace)
     show(settings, {"count": len(document)}, str(len(document)))
 
@@ -277,7 +291,7 @@ def _parse_options(options: Any) -> None:
 
 
 @timers.command()
-@_set
+@set_argument
 @click.argument("name", metavar="[NAME]", required=False)
 @click.option(
     "--failed",
@@ -291,6 +305,7 @@ def retry(
     """Retry the failed timer NAME now."""
     of_set = client.timers(set_name)
     if failed:
+        warn_if_unknown(client, set_name)
         count = of_set.retry_failed(literal_prefix(name or ""))
         show(settings, {"count": count}, str(count))
     elif name is None:
@@ -298,19 +313,35 @@ def retry(
     elif of_set.retry(name):
         show(settings, {"name": name})
     elif of_set.get(name) is None:
-        raise _missing(set_name, name)
+        raise _missing(client, set_name, name)
     else:
         raise Stop(exit_codes.NOT_FOUND, f"the timer {name!r} has no failed run to retry")
 
 
 @timers.command()
-@_set
+@set_argument
+@_name
+@with_client
+def trigger(client: Client, settings: Settings, set_name: str, name: str) -> None:
+    """Make the timer NAME due now."""
+    of_set = client.timers(set_name)
+    if client.get(Keys(set_name).run + name) is not None:
+        raise Stop(exit_codes.CONFLICT, f"an attempt of the timer {name!r} has not finished yet")
+    if not of_set.trigger(name):
+        raise _missing(client, set_name, name)
+    if of_set.is_paused():
+        warn(f"the set {set_name!r} is paused, so the timer waits for `uring timers resume`")
+    show(settings, {"name": name})
+
+
+@timers.command()
+@set_argument
 @_name
 @with_client
 def cancel(client: Client, settings: Settings, set_name: str, name: str) -> None:
     """Delete the timer NAME.  A job that is already running continues."""
     if not client.timers(set_name).cancel(name):
-        raise _missing(set_name, name)
+        raise _missing(client, set_name, name)
     show(settings, {"name": name})
 
 
@@ -325,22 +356,29 @@ def remove_keys_(client: Client, settings: Settings, set_name: str | None) -> No
     names = [each["name"] for each in client.all_timers()] if set_name is None else [set_name]
     count = 0
     for name in names:
-        client.timers(name)  # checks the name
+        warn_if_unknown(client, name)
         count += threaded.run(remove_keys(client._core._context, Keys(name)))
     show(settings, {"count": count}, str(count))
 
 
-def _missing(set_name: str, name: str, has_history: bool = False) -> Stop:
+def _missing(client: Client, set_name: str, name: str, has_history: bool = False) -> Stop:
     hint = "; `uring timers history` shows what happened to it" if has_history else ""
+    if unknown := unknown_set(client, set_name):
+        hint = f": {unknown}"
     return Stop(exit_codes.NOT_FOUND, f"the set {set_name!r} has no timer {name!r}{hint}")
 
 
 def _show_sets(settings: Settings, sets: list[dict[str, Any]]) -> None:
-    counts = ("workers", "waiting", "running", "late", "failed", "limited")
-    rows = ((each["name"], *map(each.get, counts), local_time(each["next"])) for each in sets)
-    show_list(settings, sets, rows, "set", *counts, "next")
+    counts = ("workers", "waiting", "running", "late", "failed", "limited", "retrying", "given_up")
+    rows = ((each["name"], *map(each.get, counts), _next_start(each)) for each in sets)
+    heads = (each.replace("_", " ") for each in counts)
+    show_list(settings, sets, rows, "set", *heads, "next")
     if not settings.json:
         _show_backlogs(sets)
+
+
+def _next_start(found: dict[str, Any]) -> str | None:
+    return "paused" if found.get("paused") else local_time(found["next"])
 
 
 def _show_backlogs(sets: Iterable[dict[str, Any]]) -> None:
@@ -357,43 +395,3 @@ def _show_backlogs(sets: Iterable[dict[str, Any]]) -> None:
 
 def _when(timer: Timer) -> str:
     return timetable_text(timer.cron, timer.every, timer.zone)
-
-
-@frozen
-class _Workers:
-    """What the workers of a set are doing."""
-
-    running: set[str]
-    """The names of the timers that a live worker has claimed."""
-    limits: PublishedLimits
-
-    def wait(self, timer: Timer) -> float:
-        """Return for how many seconds a timer has been waiting to start; negative if it is not."""
-        if timer.next_attempt is None or timer.name in self.running:
-            return -math.inf
-        return time.time() - timer.next_attempt.timestamp()
-
-    def condition(self, timer: Timer) -> str:
-        wait = self.wait(timer)
-        delay = "late" if wait > OVERDUE_SECONDS else None
-        if wait >= 0 and self.limits.hold_back(timer.concurrency_key):
-            delay = "limited"
-        if timer.error is None:
-            return delay or "ok"
-        if timer.failed:
-            return f"failed: {timer.error}"
-        return f"{delay}, last error: {timer.error}" if delay else f"last error: {timer.error}"
-
-
-def _read_workers(client: Client, set_name: str, prefix: str) -> _Workers:
-    keys = Keys(set_name)
-    claims = {item.key: ClaimInfo.of(item) for item in client.keys(keys.run + prefix)}
-    workers = {item.key: WorkerInfo.of(item) for item in client.keys(keys.worker)}
-    running = {
-        key.removeprefix(keys.run)
-        for key, claim in claims.items()
-        if claim is not None and keys.worker_key(claim.lease) in workers
-    }
-    full = [item.key for item in client.keys(keys.full)]
-    slots = [item.key for item in client.keys(keys.keyed.slot)]
-    return _Workers(running, PublishedLimits.of(keys, workers, full, slots))

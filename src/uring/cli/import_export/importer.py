@@ -10,7 +10,7 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.import_export.bulk_leases import BulkLeases
 from uring.cli.import_export.file_format import Record
-from uring.cli.import_export.timer_importer import TimerImport
+from uring.cli.import_export.timer_importer import TimerImport, is_pause
 from uring.client.base import BaseClient
 from uring.client.results import Item
 from uring.client.transactions import compare, get_op, put_op
@@ -94,7 +94,8 @@ class Import:
         else:
             self._group[record.key] = record
             self._size += _size(record)
-            if self._size >= GROUP_BYTES_MAX or len(self._group) == GROUP_RECORDS_MAX:
+            is_full = self._size >= GROUP_BYTES_MAX or len(self._group) == GROUP_RECORDS_MAX
+            if is_full or is_pause(record):  # the set's timers follow, and must not start
                 await self._send_group()
 
     def _count(self, is_stored: bool, keys: int = 1) -> None:

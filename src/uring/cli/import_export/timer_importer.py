@@ -33,6 +33,11 @@ _INDEXES: dict[str, type[Stored]] = {
     "keyed/slot": SlotInfo,
 }
 _KEY = re.compile(rf"(?s){timers.PREFIX}([^/]+)/(timer|{'|'.join(_INDEXES)})/(.+)")
+_PAUSE_KEY = re.compile(rf"{timers.PREFIX}[^/]+/paused")
+
+
+def is_pause(record: Record) -> bool:
+    return _PAUSE_KEY.fullmatch(record.key) is not None
 
 
 @define

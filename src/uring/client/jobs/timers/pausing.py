@@ -16,12 +16,17 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 
-async def pause_set(context: Context, name: str) -> None:
+async def store_pause(context: Context, name: str) -> list[str]:
+    """Return the processes of the workers that ignore the pause."""
     keys = Keys(name)
     value = Pause(now_ms(context), process_name()).encode()
     await context.calls.txn([compare(keys.paused, "revision", 0)], [put_op(keys.paused, value)])
     workers = [WorkerInfo.of(each) async for each in context.calls.keys(keys.worker)]
-    if older := sorted({each.process for each in workers if each and not each.obeys_pause}):
+    return sorted({each.process for each in workers if each and not each.obeys_pause})
+
+
+async def pause_set(context: Context, name: str) -> None:
+    if older := await store_pause(context, name):
         context.runtime.log.warn(
             "workers older than uring 0.6 ignore the pause of the timers {name!r}: {workers}",
             name=name,

@@ -178,21 +178,28 @@ class Timers(Service, Generic[Data]):
 
         :param concurrency_key: If given, only timers with this key are deleted.
         """
+        cursor: str | None = ""
+        total = 0
+        while cursor is not None:
+            count, cursor = await self._cancel_page(prefix, concurrency_key, cursor)
+            total += count
+        return total
+
+    async def _cancel_page(
+        self, prefix: str, concurrency_key: str | None, cursor: str, only_counts: bool = False
+    ) -> tuple[int, str | None]:
+        """Return the number of cancelled timers, and the next cursor."""
         key = check_concurrency_key(concurrency_key)
         folder = self._keys.timer
-        prefix = folder + check_text("prefix", prefix)
-        cursor = None
-        count = 0
-        while True:
-            page = await self._context.calls.page(prefix, cursor, 1000)
-            changes = [
-                TimerChange(item.key.removeprefix(folder), None)
-                for item in page.items
-                if key is None or getattr(Record.of(item), "concurrency_key", None) == key
-            ]
-            count += sum(each.existed for each in await self._apply(changes))
-            if (cursor := page.cursor) is None:
-                return count
+        page = await self._context.calls.page(folder + check_text("prefix", prefix), cursor, 1000)
+        changes = [
+            TimerChange(item.key.removeprefix(folder), None)
+            for item in page.items
+            if key is None or getattr(Record.of(item), "concurrency_key", None) == key
+        ]
+        if only_counts:
+            return len(changes), page.cursor
+        return sum(each.existed for each in await self._apply(changes)), page.cursor
 
     async def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.

@@ -1,0 +1,100 @@
+"""The subcommands of ``uring timers`` that act on a whole set."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+
+import click
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.output import show
+from uring.cli.parameter_types import KEY_PREFIX
+from uring.cli.progress import progress_bar, warn
+from uring.cli.settings import Settings
+from uring.cli.timer_sets import require_set
+from uring.cli.with_client import with_client
+from uring.client.jobs.timers.pausing import store_pause
+from uring.client.sync import Client
+from uring.runtime import threaded
+
+set_argument = click.argument("set_name", metavar="SET")
+_OUTBOX = "Timers whose rows still wait in an outbox are not seen, and will be set later."
+
+
+@click.command()
+@set_argument
+@with_client
+def pause(client: Client, settings: Settings, set_name: str) -> None:
+    """Stop starting SET's timers.  Running jobs finish."""
+    require_set(client, set_name)
+    ignored_by = threaded.run(store_pause(client._core._context, set_name))
+    if ignored_by:
+        warn(f"workers before 0.6 ignore the pause; stop or upgrade {', '.join(ignored_by)}")
+    show(settings, {"ignored_by": ignored_by})
+
+
+@click.command()
+@set_argument
+@with_client
+def resume(client: Client, settings: Settings, set_name: str) -> None:
+    """End SET's pause, and run its due timers."""
+    require_set(client, set_name)
+    client.timers(set_name).resume()
+    show(settings, {"name": set_name})
+
+
+@click.command("cancel-many")
+@set_argument
+@click.argument("prefix", default="", type=KEY_PREFIX)
+@click.option("--concurrency-key", metavar="KEY", help="Only timers with this key.")
+@click.option("--dry-run", is_flag=True, help="Only count.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask first.")
+@with_client
+def cancel_many(
+    client: Client,
+    settings: Settings,
+    set_name: str,
+    prefix: str,
+    concurrency_key: str | None,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    """Delete the timers whose names start with PREFIX, and print the count.
+
+    Rows that still wait in an outbox are not seen.
+    """
+    require_set(client, set_name)
+    timers = client.timers(set_name)._core
+
+    def pages(only_counts: bool) -> Iterator[int]:
+        cursor: str | None = ""
+        while cursor is not None:
+            page = timers._cancel_page(prefix, concurrency_key, cursor, only_counts)
+            count, cursor = threaded.run(page)
+            yield count
+
+    count = _total("counting", None, pages(only_counts=True))
+    click.echo(_OUTBOX, err=True)
+    if count and not dry_run:
+        if not yes:
+            _confirm(f"{count:,} timer{'' if count == 1 else 's'} of the set {set_name!r}")
+        count = _total("cancelling", count, pages(only_counts=False))
+    show(settings, {"count": count}, str(count))
+
+
+def _total(label: str, expected: int | None, counts: Iterator[int]) -> int:
+    total = 0
+    with progress_bar(label, expected, "timers") as advance:
+        for count in counts:
+            total += count
+            advance(count)
+    return total
+
+
+def _confirm(chosen: str) -> None:
+    if not sys.stdin.isatty():
+        raise Stop(exit_codes.BAD_USE, f"this would cancel {chosen}; add --yes to do so")
+    if not click.confirm(f"Cancel {chosen}?", err=True):
+        raise Stop(exit_codes.FAILED, "nothing was cancelled")

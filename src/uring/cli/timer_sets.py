@@ -1,0 +1,112 @@
+"""What ``uring timers`` reads about a set: whether it exists, and what its workers are doing."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+
+from attrs import frozen
+
+from uring.cli import exit_codes
+from uring.cli.exit_codes import Stop
+from uring.cli.progress import warn
+from uring.client import Timer
+from uring.client.sync import Client
+from uring.errors import Forbidden, UringError
+from uring.inputs.misspellings import suggestion
+from uring.recipes.timer_limits import PublishedLimits
+from uring.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
+from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
+
+
+def _exists(client: Client, set_name: str) -> bool:
+    client.timers(set_name)  # checks the name
+    try:
+        return bool(client.page(Keys(set_name).prefix, limit=1).items)
+    except Forbidden:  # the token is only for a part of the set
+        return True
+
+
+def _similar(client: Client, set_name: str) -> str:
+    with suppress(UringError):  # the token or the node may not allow listing the sets
+        return suggestion(set_name, [each["name"] for each in client.all_timers()])
+    return ""
+
+
+def unknown_set(client: Client, set_name: str) -> str:
+    """Return a message if nothing is stored for the set, and otherwise an empty string."""
+    if _exists(client, set_name):
+        return ""
+    return f"there is no set of timers {set_name!r}{_similar(client, set_name)}"
+
+
+def require_set(client: Client, set_name: str) -> None:
+    if message := unknown_set(client, set_name):
+        raise Stop(exit_codes.NOT_FOUND, message)
+
+
+def warn_if_unknown(client: Client, set_name: str) -> None:
+    """For commands that scripts expect to succeed with a set that is empty."""
+    if message := unknown_set(client, set_name):
+        warn(message)
+
+
+def warn_if_misspelt(client: Client, set_name: str) -> None:
+    """For commands that create the set."""
+    if not _exists(client, set_name) and (similar := _similar(client, set_name)):
+        warn(f"the set of timers {set_name!r} is new{similar}")
+
+
+@frozen
+class Workers:
+    """What the workers of a set are doing."""
+
+    running: set[str]
+    """The names of the timers that a live worker has claimed."""
+    interrupted: dict[str, int]
+    """When the attempts began whose worker has died, by the timer's name."""
+    limits: PublishedLimits
+
+    def is_due(self, timer: Timer) -> bool:
+        if timer.next_attempt is None or timer.name in self.running:
+            return False
+        return timer.next_attempt.timestamp() <= time.time()
+
+    def status(self, timer: Timer) -> str:
+        if timer.name in self.running:
+            return RUNNING
+        if timer.name in self.interrupted:
+            attempt = NextAttempt(self.interrupted[timer.name], is_interrupted=True)
+        elif timer.next_attempt is None:
+            return GIVEN_UP
+        else:
+            start = round(timer.next_attempt.timestamp() * 1000)
+            is_retry = bool(timer.error and timer.attempts)
+            attempt = NextAttempt(start, timer.concurrency_key, is_retry, timer.snoozes > 0)
+        return attempt.status(self.limits, int(time.time() * 1000))
+
+    def condition(self, timer: Timer) -> str:
+        status = self.status(timer)
+        return status if timer.error is None else f"{status}, last error: {timer.error}"
+
+
+def read_workers(client: Client, set_name: str, prefix: str) -> Workers:
+    keys = Keys(set_name)
+    claims = list(client.keys(keys.run + prefix))
+    workers = list(client.keys(keys.worker))
+    alive = {item.key for item in workers}
+    running = set()
+    interrupted = {}
+    for item in claims:
+        name = item.key.removeprefix(keys.run)
+        if (claim := ClaimInfo.of(item)) is None:
+            continue
+        if keys.worker_key(claim.lease) in alive:
+            running.add(name)
+        else:
+            interrupted[name] = claim.started
+    infos = {item.key: WorkerInfo.of(item) for item in workers}
+    full = [item.key for item in client.keys(keys.full)]
+    slots = [item.key for item in client.keys(keys.keyed.slot)]
+    is_paused = client.timers(set_name).is_paused()
+    return Workers(running, interrupted, PublishedLimits.of(keys, infos, full, slots, is_paused))
