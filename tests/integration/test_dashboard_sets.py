@@ -98,6 +98,21 @@ class SetPageTests(BrowserTestCase):
         await page.command("Page.reload")
         await self.until_in(page, "#one-set", "too old to pause", EVIL)
 
+    async def test_the_counts_of_a_set_tell_retrying_timers_from_given_up_ones(self):
+        await self.start_node()
+        failure = {"error": "OSError: no route", "attempts": 1}
+        await self.store(
+            timer_keys("mail", "hopeful", 600, **failure),
+            timer_keys("mail", "hopeless", -60, failed=True, **failure),
+        )
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs'")
+        await page.click("[aria-label='1 given up in mail']")
+        await page.until("!document.getElementById('job-timer-list').innerText.includes('hopeful')")
+        await self.until_in(page, "#job-timer-list", "hopeless", "given up")
+        await page.click("#job-states [value=retrying]")
+        self.assertNotIn("hopeless", await self.until_in(page, "#job-timer-list", "hopeful"))
+
     async def test_a_read_token_cannot_steer_a_set(self):
         await self.start_node()
         await self.store(timer_keys("mail", "a", 60))

@@ -26,7 +26,8 @@ async function someNames(set, limit) {
 
 async function withItems(set, names) {
   const answers = await Promise.all(names.map((item) => look(`/assignments/${encodeURIComponent(set.name)}/owner?${new URLSearchParams({ item })}`)));
-  return { ...set, found: answers.filter(({ code }) => code !== 404).map(accepted) };
+  // A token that cannot read the partitions cannot see the owners, but it still gets the counts.
+  return { ...set, found: answers.filter(({ code }) => code !== 404 && (code !== 403 || search.value)).map(accepted) };
 }
 
 async function readAll() {

@@ -10,7 +10,7 @@ import "./timer_sets.js";
 import { timerPanel } from "./timers.js";
 
 const KINDS = ["", "schedules", "timers"];
-const STATES = ["", "waiting", "running", "limited", "late", "failed", "paused", "succeeded", "cancelled"];
+const STATES = ["", "waiting", "running", "limited", "late", "failed", "retrying", "given_up", "paused", "succeeded", "cancelled"];
 let shownView = "";
 
 // Typing and filtering add no steps to the browser's history.
@@ -20,7 +20,7 @@ function search(changes) {
 }
 
 function drawChoices(id, label, values, chosen, choose) {
-  const choice = (value) => having(button(null, () => choose(value), capital(value || "all")), { "aria-pressed": value === chosen, value });
+  const choice = (value) => having(button(null, () => choose(value), capital(value.replace("_", " ") || "all")), { "aria-pressed": value === chosen, value });
   update($(id), element("span", "muted", label), ...values.map(choice));
 }
 

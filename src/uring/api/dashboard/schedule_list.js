@@ -12,6 +12,8 @@ const FILTERS = {
   running: ({ running }) => running,
   late: ({ overdue }) => overdue,
   failed: ({ last, crashing }) => last?.error || crashing,
+  retrying: ({ retry_at: retryAt, paused }) => retryAt && !paused,
+  given_up: ({ last, running, retry_at: retryAt }) => last?.error && !running && !retryAt,
   paused: ({ paused }) => paused,
   succeeded: ({ last, crashing }) => last && !last.error && !crashing,
   cancelled: () => false,
@@ -20,7 +22,7 @@ let page = 0;
 let pagedLink = ""; // the search that the page belongs to
 
 export function scheduleState(schedule) {
-  if (schedule.retry_at && !schedule.paused) return "retrying";
+  if (FILTERS.retrying(schedule)) return "retrying";
   return ["running", "paused", "late", "failed"].find((state) => FILTERS[state](schedule)) ?? "waiting";
 }
 

@@ -5,7 +5,7 @@ import { counted, listed, shortened, whole } from "./formats.js";
 import { setPath } from "./job_actions.js";
 import { read } from "./requests.js";
 
-const KEEP_OPEN = "Keep this tab open until that is confirmed.";
+const KEEP_OPEN = "Keep this tab open until it has finished.";
 const OUTBOX = "Timers that are still in an application's outbox are not seen, and will run.";
 const FAILED_PAGE = 200;
 

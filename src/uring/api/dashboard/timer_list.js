@@ -22,7 +22,7 @@ const allSets = () => (timerPanel.data ?? []).toSorted((one, other) => byName(on
 // Without a search, one of several sets has to be chosen.
 function searchedSets() {
   const { show, set, q, state } = route(), names = allSets().map(({ name }) => name);
-  if (view() !== "list" || show === "schedules" || state === "paused") return [];
+  if (view() !== "list" || show === "schedules") return [];
   return set ? [set] : q || state || names.length === 1 ? names : [];
 }
 
@@ -82,9 +82,9 @@ function timerRow(set, timer) {
 function drawPage({ set, timers, cursor, isFull }, isSingle, within) {
   const { q, state } = route();
   const turn = (change) => () => { change(); listPanel.redraw(); listPanel.refresh(); };
-  const hasFailed = !within && (state === "failed" ? timers.length : q && timers.some((each) => each.can_retry));
+  const hasFailed = !within && (state === "failed" ? timers.length : state !== "retrying" && state !== "given_up" && q && timers.some((each) => each.can_retry));
   const made = element("div", "found",
-    element("div", "head", having(element("h4", "clip", set), { title: set }), hasFailed && retryFailedButton(listPanel, set, q)),
+    element("div", "head", having(element("h4", "clip", route().set ? set : link(jobsLink({ set }), set)), { title: set }), hasFailed && retryFailedButton(listPanel, set, q)),
     table(`Timers of ${set}`, ["Name", "State", "When", "Next run", "Last event", "Result"], timers.map((timer) => timerRow(set, timer))),
     cursor && !isFull && element("p", "empty", "Only a part of this set has been searched."),
     isSingle ? pager("timers", `Page ${cursors.length}`, cursors.length > 1 && turn(() => cursors.pop()), cursor && turn(() => cursors.push(cursor)))

@@ -7,17 +7,14 @@ import { $, clipped, element, having, icon, link, update, write } from "./page.j
 import { cancelManyButton, ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
 import { byUrgency, latenessOf, timerPanel } from "./timers.js";
 
-// The heading of each count, with its field and the filter that lists its timers.
-const COUNTS = {
-  Waiting: ["waiting", "waiting"], Running: ["running", "running"], Limited: ["limited", "limited"], Late: ["late", "late"],
-  Retrying: ["retrying", "failed"], "Given up": ["given_up", "failed"],
-};
+// The field of each count is also the filter that lists its timers.
+const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up" };
 let shownSet = "";
 
 function setRow(set) {
   const { name, workers, failed, paused } = set;
-  const count = ([heading, [field, state]]) => !set[field] ? "0"
-    : having(link(jobsLink({ set: name, state }), whole(set[field])), { "aria-label": `${whole(set[field])} ${heading.toLowerCase()} in ${name}` });
+  const count = ([heading, state]) => !set[state] ? "0"
+    : having(link(jobsLink({ set: name, state }), whole(set[state])), { "aria-label": `${whole(set[state])} ${heading.toLowerCase()} in ${name}` });
   const title = element("span", null, link(jobsLink({ set: name }), name), " ", paused ? stateTag("paused") : set.late > 0 && stateTag("late"));
   return [name, title, whole(workers), ...Object.entries(COUNTS).map(count), failed > 0 && retryFailedButton(timerPanel, name, "")];
 }
@@ -55,7 +52,7 @@ function draw(data, panel) {
   if (view() !== "list") return;
   const { show, set, q, state } = route(), all = (data ?? []).toSorted(byUrgency);
   const chosen = all.find(({ name }) => name === set), sets = chosen ? [chosen] : all;
-  $("job-timers").hidden = show === "schedules" || state === "paused" && !all.some(({ paused }) => paused);
+  $("job-timers").hidden = show === "schedules";
   drawChosen(chosen);
   const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
   update($("job-sets"),
