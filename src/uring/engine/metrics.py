@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import Counter, deque
 
 from attrs import define, field
 from msgspec import Struct
+
+from uring.engine.histogram import Histogram
+from uring.engine.timer_activity import TimerActivities
 
 SECONDS = (1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
 """Bounds of durations, from the sync of a fast disk to the time-out of a request."""
@@ -38,23 +40,6 @@ class BackupStatus(Struct, frozen=True):
     problem: str | None = None
     """Why the last attempt failed, or else that the last backup is too old."""
     other_clusters: tuple[OtherCluster, ...] = ()
-
-
-@define
-class Histogram:
-    """The number of values up to each of ``bounds``, and beyond the last one."""
-
-    bounds: tuple[float, ...]
-    counts: list[int] = field(init=False)
-    total: float = field(default=0.0, init=False)
-    """The sum of all values."""
-
-    def __attrs_post_init__(self) -> None:
-        self.counts = [0] * (len(self.bounds) + 1)
-
-    def observe(self, value: float) -> None:
-        self.counts[bisect_left(self.bounds, value)] += 1
-        self.total += value
 
 
 NOTHING = (0, 0.0, 0.0)
@@ -125,6 +110,7 @@ class Measures:
     partition_crashes: Counter[str] = field(factory=Counter)
     unserved_vnodes: int = 0
     """Vnodes of the ring whose owner has ended; only on the leader."""
+    timers: TimerActivities = field(factory=TimerActivities)
     messages: int = 0
     certificates: dict[str, float] = field(factory=dict)
     """When the files of certificates that are in use expire, in seconds since 1970."""

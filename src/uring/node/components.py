@@ -22,6 +22,7 @@ from uring.node.members.cluster_version import ClusterVersion
 from uring.node.members.membership import MembershipChanges
 from uring.node.monitoring.health_reports import HealthReports
 from uring.node.monitoring.timeline import Timeline
+from uring.node.monitoring.timer_attempts import count_attempts
 from uring.node.outgoing_messages import OutgoingMessages
 from uring.node.requests.availability import ServingStatus
 from uring.node.requests.budget_check import BudgetCheck
@@ -142,6 +143,9 @@ class Components:
                 self.leases.on_applied(applied.leases)
                 now, is_current = context.clock.seconds(), self.serving.is_current()
                 self.lease_times.applied(now, is_current, applied.leases, applied.events)
+        if self.serving.is_current():  # a node that catches up would count old attempts as new
+            for applied in outcomes.applied:
+                count_attempts(measures.timers, applied.events)
         if outcomes.conf_changes:
             self.admission.check_connections()
             self.health.send_soon()  # a removed node may be disconnected before it knows

@@ -19,14 +19,14 @@ class HasValue(Protocol):
 def decode(kind: type[T], value: str | bytes) -> T | None:
     """Ignore unknown fields, and return None for a value that is not of this ``kind``."""
     try:
-        found: T = _decoder(cast(Hashable, kind)).decode(value)
+        found: T = decoder(cast(Hashable, kind)).decode(value)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
     return found
 
 
 @cache
-def _decoder(kind: Any) -> msgspec.json.Decoder[Any]:
+def decoder(kind: Any) -> msgspec.json.Decoder[Any]:
     return msgspec.json.Decoder(kind)
 
 

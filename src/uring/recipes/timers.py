@@ -261,6 +261,7 @@ class Keys:
         self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
         self.full = f"{self.prefix}full/"
         self.paused = f"{self.prefix}paused"
+        self.ending = f"{self.prefix}ending/"
         self.outbox = f"{self.prefix}outbox/"
         self.keyed = KeyedIndex(self.prefix)
 

@@ -17,6 +17,7 @@ from twisted.internet.defer import DeferredList
 
 import uring
 from uring.api.etcd.server import Publication
+from uring.api.schema import timer_charts
 from uring.auth.tokens import INITIAL, Token
 from uring.node.backup.directory import Archive
 from uring.node.backup.schedule import PeriodicBackups
@@ -97,6 +98,7 @@ class NodeService(ApiService):
         self._add(keeper.start, keeper.stop)
         take_over = TakeOver(node.engine, lambda: node.raft.is_leader)
         self._add_timer(CHECK_SECONDS, take_over.check)
+        self._add_timer(timer_charts.TICK_SECONDS, timer_charts.ChartSteps(node.engine).tick)
         if settings.etcd is not None:
             url = client_url(settings.etcd, self._address, settings.etcd in self.security.https)
             publication = Publication(node.engine, settings.node_id, url)

@@ -34,7 +34,7 @@ export class CountHistory {
 }
 
 // A round number that is at least value, and whose half is round, too.
-function ceiling(value) {
+export function ceiling(value) {
   const unit = 10 ** Math.floor(Math.log10(value));
   return unit * [1, 1.2, 1.6, 2, 3, 4, 5, 6, 8, 10].find((each) => each * unit >= value);
 }

@@ -12,6 +12,7 @@ from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import job_name_in, parse_query
 from uring.api.schema.schedules import GetHistory, GetSchedules, SteerSchedule
 from uring.api.schema.timer_actions import FailedTimers, RetryFailed, SteerTimer
+from uring.api.schema.timer_charts import GetTimerChart
 from uring.api.schema.timer_counts import GetAllTimers, GetTimers
 from uring.api.schema.timer_reads import GetTimer, OneTimer
 from uring.api.schema.timer_search import ListTimers, Search
@@ -43,6 +44,10 @@ class JobRoutes(Routes):
     @app.route("/timers/<name>", methods=["GET"])
     async def timers(self, request: Request, name: str) -> bytes:
         return await self.run(request, GetTimers(job_name_in(request)))
+
+    @app.route("/timers/<name>/chart", methods=["GET"])
+    async def timer_chart(self, request: Request, name: str) -> bytes:
+        return await self.run(request, GetTimerChart(job_name_in(request)))
 
     @app.route("/timers/<name>/list", methods=["GET"])
     async def list_timers(self, request: Request, name: str) -> bytes:

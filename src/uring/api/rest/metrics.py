@@ -6,12 +6,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any
 
-from attrs import define
+from attrs import Factory, define
 from prometheus_client import CollectorRegistry, GCCollector, ProcessCollector, core
 from prometheus_client.registry import Collector
 
+from uring.engine.histogram import Histogram
 from uring.engine.interface import Engine
-from uring.engine.metrics import Histogram
+from uring.engine.timer_activity import TimerActivity
 from uring.recipes.schedules.views import OVERDUE_SECONDS
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
@@ -180,6 +181,7 @@ class JobCollector(Collector):
     schedules: Sequence[Mapping[str, Any]]
     timers: Sequence[Mapping[str, Any]]
     assignments: Sequence[Mapping[str, Any]] = ()
+    activities: Mapping[bytes, TimerActivity] = Factory(dict)
 
     def collect(self) -> Iterator[core.Metric]:
         schedules = [
@@ -190,6 +192,28 @@ class JobCollector(Collector):
         for metrics, found in kinds:
             for field, (name, text) in metrics.items():
                 yield _labelled(name, text, "name", {each["name"]: each[field] for each in found})
+        yield from self._activities()
+
+    def _activities(self) -> Iterator[core.Metric]:
+        """Only the sets in ``timers`` are shown, because the caller may read those."""
+        text = "Attempts that have succeeded or failed"
+        attempts = core.CounterMetricFamily(
+            "uring_timers_attempts", text, labels=["name", "outcome"]
+        )
+        text = "Time from due to start"
+        delays = core.HistogramMetricFamily("uring_timers_delay_seconds", text, labels=["name"])
+        backlogs = {}
+        for name in (each["name"] for each in self.timers):
+            if (activity := self.activities.get(name.encode())) is None:
+                continue
+            attempts.add_metric([name, "succeeded"], activity.succeeded)
+            attempts.add_metric([name, "failed"], activity.failed)
+            delays.add_metric([name], _buckets(activity.delays), activity.delays.total)
+            if activity.backlog is not None:
+                backlogs[name] = activity.backlog
+        yield attempts
+        yield delays
+        yield _labelled("timers_backlog", "Due timers that have not started", "name", backlogs)
 
 
 def _gauge(name: str, text: str, value: float) -> core.Metric:
@@ -211,10 +235,13 @@ def _labelled(
 
 def _histogram(name: str, text: str, histogram: Histogram) -> core.Metric:
     family = core.HistogramMetricFamily(f"uring_{name}", text)
-    bounds = [*(f"{bound:g}" for bound in histogram.bounds), "+Inf"]
-    buckets = list(zip(bounds, accumulate(histogram.counts), strict=True))
-    family.add_metric([], buckets, histogram.total)
+    family.add_metric([], _buckets(histogram), histogram.total)
     return family
+
+
+def _buckets(histogram: Histogram) -> list[tuple[str, int]]:
+    bounds = [*(f"{bound:g}" for bound in histogram.bounds), "+Inf"]
+    return list(zip(bounds, accumulate(histogram.counts), strict=True))
 
 
 def make_registry(

@@ -114,6 +114,7 @@ class Rest(
             await self._measure(GetSchedules()),
             await self._measure(GetAllTimers()),
             await self._measure(GetAllAssignments()),
+            self.engine.measures.timers.sets,
         )
         text = generate_latest(self._registry) + generate_latest(jobs)
         return sized(request, CONTENT_TYPE, text)

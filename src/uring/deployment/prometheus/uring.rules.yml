@@ -131,6 +131,17 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Timers of the set {{ $labels.name }} are up to {{ $value | humanizeDuration }} late; uring doctor says why"
+      - alert: UringTimersFallBehind
+        expr: >-
+          sum by (job, name) (rate(uring_timers_delay_seconds_sum[5m]))
+          / sum by (job, name) (rate(uring_timers_delay_seconds_count[5m]))
+          > 10 + sum by (job, name) (rate(uring_timers_delay_seconds_sum[5m] offset 5m))
+          / sum by (job, name) (rate(uring_timers_delay_seconds_count[5m] offset 5m))
+          unless on (job, name) max_over_time(uring_timers_paused[10m]) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Timers of the set {{ $labels.name }} start {{ $value | humanizeDuration }} after they are due, and the delay is growing"
       - alert: UringItemsFail
         expr: max by (job, name) (uring_assignments_failing > 0)
         for: 1m

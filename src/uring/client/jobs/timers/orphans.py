@@ -83,7 +83,8 @@ class _Crash(Release):
     ) -> None:
         name = claim.key.removeprefix(state.keys.run)
         is_orphan = [compare(claim.key, "revision", claim.revision), is_gone]
-        super().__init__(state, name, info, is_orphan, None, None)
+        super().__init__(state, name, info, claim.created, is_orphan, None, None)
+        self._ending = "failed"
         self.reads = [state.keys.history + name]
 
     def plan(self) -> bool:
@@ -103,5 +104,6 @@ class _Crash(Release):
         return crashed
 
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
+        super().on_success(revision, results)
         if self._ended is not None and self._ended[1].error == GIVEN_UP:
             self._state.log_error(self.name, f"is {GIVEN_UP}")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -17,8 +18,9 @@ from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Found, Operations, Step, all_hold
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
-from uring.client.transactions import compare
+from uring.client.transactions import compare, delete_op
 from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
+from uring.recipes.timer_endings import Ending, apparent_ending
 from uring.recipes.timer_history import Event, add_event
 from uring.recipes.timers import ClaimInfo, Entry, Record
 
@@ -38,6 +40,7 @@ class Release(Step):
         state: WorkerState,
         name: str,
         info: ClaimInfo,
+        token: int,
         is_own: Operations,
         timer: Item | None,
         history: Item | None,
@@ -48,6 +51,9 @@ class Release(Step):
         """The record with which the attempt began, and its result.  None leaves no history."""
         self._state = state
         self._info = info
+        self._token = token
+        self._ending: Ending = "none"
+        self._states_ending = False
         self._is_own = is_own
         self._timer = timer
         self._history = history
@@ -66,12 +72,17 @@ class Release(Step):
         changes: dict[str, str | None] = {keys.run + name: None}
         if (slot := keys.slot_key(self._info)) is not None:
             changes[slot] = None
+        self._states_ending = False
         if self.record is None and self._timer is not None:  # a newer version may be able to run it
             state.log_error(name, "cannot run: this release cannot read its record")
             later = state.session.clock.now_ms() + RETRY_MS
             changes[keys.due_key(name, later)] = Entry(self._info.id).encode()
         else:
-            changes |= keys.release(name, self.record, self._new_record())
+            new = self._new_record()
+            self._states_ending = self._has_space and self._hides_ending(new)
+            if self._states_ending:
+                changes[keys.ending + name] = self._ending
+            changes |= keys.release(name, self.record, new)
             if state.keep and self._ended is not None and self._has_space:
                 state.has_added_history = True
                 self.conditions.append(_is_unchanged(keys.history + name, self._history))
@@ -94,6 +105,11 @@ class Release(Step):
             return replace(old, error=result.error, traceback=result.traceback)
         return old
 
+    def _hides_ending(self, new: Record | None) -> bool:
+        """Return whether nodes would draw the wrong conclusion from the change of the record."""
+        was_set = self._timer is not None and self._timer.revision > self._token
+        return apparent_ending(self._info.id, self.record, new, was_set) != self._ending
+
     def _event(self, begun: Record, result: Result) -> Event:
         info = self._info
         now = self._state.session.clock.now_ms()
@@ -106,15 +122,38 @@ class Release(Step):
             is_skipped=result.is_skipped,
         )
 
+    def on_success(self, revision: int, results: Sequence[Any]) -> None:
+        self._delete_ending()
+
+    def _delete_ending(self) -> None:
+        if self._states_ending:
+            self._state.exchange.add(_EndingRemoval(self._state, self.name))
+
     def on_conflict(self, found: Found) -> bool:
         keys = self._state.keys
         self._timer = found.get(keys.timer + self.name)
         self._history = found.get(keys.history + self.name)
         self.record = Record.of(self._timer)
-        return all_hold(self._is_own, found)
+        is_own = all_hold(self._is_own, found)
+        if not is_own:
+            self._delete_ending()  # the reply to this release may have been lost
+        return is_own
 
     def on_full_cluster(self) -> None:
         self._has_space = False
+
+
+class _EndingRemoval(Step):
+    """Nodes have counted an ending when it is stored.  Deleting it twice does no harm."""
+
+    can_wait = True
+
+    def __init__(self, state: WorkerState, name: str) -> None:
+        self.name = name
+        self.operations = [delete_op(state.keys.ending + name)]
+
+    def plan(self) -> bool:
+        return True
 
 
 class OwnRelease(Release):
@@ -130,7 +169,7 @@ class OwnRelease(Release):
         history: Item | None,
     ) -> None:
         is_own = [compare(state.keys.run + due.name, "created", token)]
-        super().__init__(state, due.name, info, is_own, timer, history)
+        super().__init__(state, due.name, info, token, is_own, timer, history)
         self.execution: Execution | None = None
         self._crashes = due.entry.crashes
         self._change: Callable[[Record], Record | None] = lambda unchanged: unchanged
@@ -139,6 +178,8 @@ class OwnRelease(Release):
         self._change = partial(_after, begun, result, self._state.session.clock.now_ms())
         if not result.is_snoozed:
             self._ended = begun, result
+        if not (result.is_snoozed or result.is_interrupted):
+            self._ending = "succeeded" if result.error is None else "failed"
         self.queue()
 
     def queue_unusable(self, error: InvalidValue) -> None:

@@ -1,0 +1,24 @@
+"""The distribution of a measured value."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+
+from attrs import define, field
+
+
+@define
+class Histogram:
+    """The number of values up to each of ``bounds``, and beyond the last one."""
+
+    bounds: tuple[float, ...]
+    counts: list[int] = field(init=False)
+    total: float = field(default=0.0, init=False)
+    """The sum of all values."""
+
+    def __attrs_post_init__(self) -> None:
+        self.counts = [0] * (len(self.bounds) + 1)
+
+    def observe(self, value: float) -> None:
+        self.counts[bisect_left(self.bounds, value)] += 1
+        self.total += value
