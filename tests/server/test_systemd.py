@@ -9,6 +9,7 @@ import shutil
 import socket
 import subprocess
 import sys
+from itertools import accumulate
 from pathlib import Path
 
 from prometheus_client.exposition import generate_latest
@@ -172,6 +173,33 @@ class FileTests(TestCase):
             case(60, "1+60x30", 1, "UringBackupsOfAnotherCluster"),
         ]
         path, rules = Path(self.mktemp()), str(DEPLOYMENT / "prometheus" / "uring.rules.yml")
+        path.write_text(json.dumps({"rule_files": [rules], "tests": tests}))
+        await self.checked("promtool", "test", "rules", str(path))
+
+    async def test_only_a_growing_delay_of_an_unpaused_set_alerts(self) -> None:
+        def case(growth: int, paused: int, fires: bool) -> dict[str, object]:
+            sums = accumulate(100 + growth * minute for minute in range(31))
+            series = {
+                "delay_seconds_sum": " ".join(map(str, sums)),
+                "delay_seconds_count": "1+1x30",
+                "paused": f"{paused}x30",
+            }
+            firing = 'group by (alertname) (ALERTS{alertstate="firing"})'
+            expected = [{"labels": '{alertname="UringTimersFallBehind"}', "value": 1}]
+            return {
+                "interval": "1m",
+                "input_series": [
+                    {"series": f'uring_timers_{name}{{job="uring", name="x"}}', "values": values}
+                    for name, values in series.items()
+                ],
+                "promql_expr_test": [
+                    {"expr": firing, "eval_time": "25m", "exp_samples": expected if fires else []}
+                ],
+            }
+
+        tests = [case(5, 0, True), case(0, 0, False), case(-3, 0, False), case(5, 1, False)]
+        path = Path(self.mktemp())
+        rules = str(DEPLOYMENT / "prometheus" / "uring.rules.yml")
         path.write_text(json.dumps({"rule_files": [rules], "tests": tests}))
         await self.checked("promtool", "test", "rules", str(path))
 

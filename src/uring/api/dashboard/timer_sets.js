@@ -5,18 +5,22 @@ import { jobsLink, route, view } from "./job_links.js";
 import { stateTag, table } from "./job_parts.js";
 import { $, clipped, element, having, icon, link, update, write } from "./page.js";
 import { cancelManyButton, ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
+import { sparkline, timerCharts } from "./timer_charts.js";
 import { byUrgency, latenessOf, timerPanel } from "./timers.js";
 
 // The field of each count is also the filter that lists its timers.
 const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up" };
 let shownSet = "";
 
-function setRow(set) {
+const SPARKLINES_MAX = 50; // each takes a request
+const redraw = () => timerPanel.redraw();
+
+function setRow(set, place) {
   const { name, workers, failed, paused } = set;
   const count = ([heading, state]) => !set[state] ? "0"
     : having(link(jobsLink({ set: name, state }), whole(set[state])), { "aria-label": `${whole(set[state])} ${heading.toLowerCase()} in ${name}` });
   const title = element("span", null, link(jobsLink({ set: name }), name), " ", paused ? stateTag("paused") : set.late > 0 && stateTag("late"));
-  return [name, title, whole(workers), ...Object.entries(COUNTS).map(count), failed > 0 && retryFailedButton(timerPanel, name, "")];
+  return [name, title, place < SPARKLINES_MAX && sparkline(name, redraw), whole(workers), ...Object.entries(COUNTS).map(count), failed > 0 && retryFailedButton(timerPanel, name, "")];
 }
 
 function backlogRows({ name, backlogs = [] }) {
@@ -45,6 +49,7 @@ function drawChosen(set) {
     notice(set.paused && pauseText(set), true),
     notice(ignoredBy.length > 0 && ignoredText(ignoredBy)),
     notice(latenessOf(set)));
+  update($("set-charts"), timerCharts(set.name, redraw));
   update($("cancel-action"), cancelManyButton(timerPanel, set.name, `of ${shortened(set.name)}`, chosen));
 }
 
@@ -56,7 +61,7 @@ function draw(data, panel) {
   drawChosen(chosen);
   const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
   update($("job-sets"),
-    table("Sets of timers", ["Set", "Workers", ...Object.keys(COUNTS), ""], listed.map(setRow)),
+    table("Sets of timers", ["Set", "Backlog", "Workers", ...Object.keys(COUNTS), ""], listed.map(setRow)),
     table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running", ""], listed.flatMap(backlogRows)),
     !set && !sets.length && element("p", "empty", data ? "There are no timers." : panel.absence));
   update($("job-set"), set && link(jobsLink({ ...route(), set: "", show: "timers" }), "All sets"));
