@@ -99,7 +99,7 @@ class TimerChartTests(BrowserTestCase):
             while await timers.get("a/1"):
                 await deferLater(self.reactor, 0.05)
             (point,) = [it for it in (await self.chart(page, name))["points"] if it["started"]]
-            self.assertAlmostEqual(point["delay"], delays[0], delta=0.02 * delays[0])
+            self.assertLess(abs(point["delay"] - delays[0]), 0.02 * delays[0])
             self.assertEqual(point["longest_delay"], point["delay"])
 
     async def test_a_token_reads_only_the_charts_of_its_sets(self):

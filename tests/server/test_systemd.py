@@ -94,6 +94,7 @@ class FileTests(TestCase):
     def series(self) -> set[str]:
         text = generate_latest(make_registry(FakeEngine(), lambda: (0, 0), {})).decode()
         text += generate_latest(JobCollector([], [])).decode()
+        text += re.sub(r"# TYPE (\w+) histogram", r"\1_sum\n\1_count", text)
         return set(re.findall(r"^(?:# TYPE )?([a-z_]+)", text, re.MULTILINE)) | {"up"}
 
     def used(self, text: str) -> set[str]:
@@ -102,7 +103,7 @@ class FileTests(TestCase):
     def test_rules_name_series_that_exist(self) -> None:
         """Alerts look at nothing that /metrics does not show."""
         text = (DEPLOYMENT / "prometheus" / "uring.rules.yml").read_text()
-        expressions = "\n".join(re.findall(r"expr: (.*)", text))
+        expressions = "\n".join(re.findall(r"expr: (.*(?:\n {10}.*)*)", text))
         self.assertEqual(self.used(expressions) - self.series(), set())
 
     def test_panels_name_series_that_exist(self) -> None:
