@@ -64,6 +64,7 @@ _TIMERS = {
     "crashing": ("timers_crashing", "Timers whose job has crashed several times in a row"),
     "hanging": ("timers_hanging", "Timers that have timed out or are delaying their next run"),
     "workers": ("timers_workers", "Workers running a timer set"),
+    "paused": ("timers_paused", "Whether a timer set is paused"),
 }
 _ASSIGNMENTS = {
     "items": ("assignments_items", "Items in the set"),
