@@ -103,7 +103,7 @@ def _point(before: _Step, step: _Step) -> dict[str, Any]:
 class TimerActivities:
     sets: dict[bytes, TimerActivity] = field(factory=dict)
     step_began: float | None = None
-    """In seconds since 1970; None if this process keeps no charts."""
+    """In seconds since 1970; None until the first step begins."""
 
     def add(self, name: bytes) -> TimerActivity | None:
         """Return the activity of a set, or None if there is no room for another one."""

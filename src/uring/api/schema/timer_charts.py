@@ -34,7 +34,7 @@ class GetTimerChart(ReadingTask, frozen=True):
         # The charts are not in the keyspace, so this read checks the permission.
         await read(engine, prefix_range(Keys(self.name).prefix, limit=1), stale=is_stale)
         activities = engine.measures.timers
-        if activities.step_began is None:
+        if engine.is_remote:
             raise NotFound("only uring's own nodes keep charts of timers; a gateway does not")
         activity = activities.sets.get(self.name.encode())
         if activity is None:
@@ -42,7 +42,8 @@ class GetTimerChart(ReadingTask, frozen=True):
             if len(activities.sets) >= CHARTED_SETS_MAX:
                 raise NotFound(f"this node keeps charts for only {CHARTED_SETS_MAX} sets")
             activity = TimerActivity()
-        return 200, {"name": self.name, **activity.chart(activities.step_began, time.time())}, None
+        now = time.time()
+        return 200, {"name": self.name, **activity.chart(activities.step_began or now, now)}, None
 
 
 @define(eq=False)
