@@ -186,6 +186,7 @@ CASES: dict[tuple[str, str], list[Case]] = {
         case(400, "/assignments/bots/owner"),
     ],
     ("get", "/timers/{name}"): [case(200, "/timers/mail"), case(404, "/timers/none")],
+    ("get", "/timers/{name}/chart"): [case(200, "/timers/mail/chart")],
     ("get", "/timers/{name}/list"): [case(200, "/timers/mail/list?state=waiting")],
     ("get", "/timers/{name}/show"): [
         case(200, "/timers/mail/show?timer=a"),

@@ -1,7 +1,7 @@
 // The last hour of a set of timers: its attempts, its backlog and its delay.  They are drawn from the
 // node's own record, so that they are there when the page is opened afterwards.
 
-import { duration, exactDuration, figure, timeOf, whole } from "./formats.js";
+import { duration, figure, timeOf, whole } from "./formats.js";
 import { element, having, shape } from "./page.js";
 import { ceiling } from "./partition_history.js";
 import { read, Refused, SignInNeeded, Unreachable } from "./requests.js";
@@ -95,7 +95,7 @@ export function timerCharts(set, redraw) {
     ], figure, 2),
     plot(chart, "Backlog", [{ ...BACKLOG, text: backlog === null ? "not counted yet" : `${whole(backlog)} due` }], figure, 2),
     plot(chart, "Delay until start", [
-      { kind: "main", text: delay === null ? "mean" : `mean, last ${exactDuration(delay)}`, valueOf: (point) => point.delay },
+      { kind: "main", text: delay === null ? "mean" : `mean (latest: ${figure(delay)} s)`, valueOf: (point) => point.delay },
       { kind: "faint", text: "longest", valueOf: (point) => point.longest_delay },
     ], (seconds) => `${figure(seconds)} s`, 1));
 }
