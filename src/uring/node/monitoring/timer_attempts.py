@@ -12,7 +12,7 @@ from collections.abc import Sequence
 
 from uring.engine.timer_activity import TimerActivities, TimerActivity
 from uring.keyspace.changes import Change, Event
-from uring.keyspace.records import CLIENT, KeyValue, value_start
+from uring.keyspace.records import CLIENT, KeyValue, unpack, value_start
 from uring.recipes.keyed_timers import TIME_DIGITS
 from uring.recipes.stored_json import decoder
 from uring.recipes.timer_endings import apparent_ending
@@ -21,14 +21,16 @@ from uring.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, ClaimInfo, Record
 _PREFIX = CLIENT + PREFIX.encode()
 _match_claim = re.compile(rb"(%b([^/]{1,%d})/)run/(.+)" % (_PREFIX, SET_NAME_BYTES_MAX), re.S).match
 _decode_claim = decoder(ClaimInfo).decode
+_decode_record = decoder(Record).decode
 _RELEASE_CHANGES = 3
 """The record is at most so many changes after the claim."""
 
 
 def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None:
     for place, claim in enumerate(events):
-        match = _match_claim(claim.name)
-        if match is None or type(claim) is not Change or (claim.old and claim.new):
+        if type(claim) is not Change or (claim.old and claim.new):
+            continue
+        if (match := _match_claim(claim.name)) is None:
             continue
         prefix, set_name, timer = match.groups()
         activity = activities.sets.get(set_name) or activities.add(set_name)
@@ -73,10 +75,15 @@ def _ending(claim: Change, following: Sequence[Event], prefix: bytes, timer: byt
 
 
 def _ending_in_record(claim: Change, record: Change) -> str:
-    claimed = KeyValue(claim.name, claim.old)
-    info = ClaimInfo.of(claimed)
-    old = record.previous
-    new = Record.of(record.kv)
-    if info is None or old is None or new is None:
+    if not record.old:
         return "none"
-    return apparent_ending(info.id, Record.of(old), new, old.mod_revision > claimed.create_revision)
+    claimed_at, _, _, info = unpack(claim.old)
+    _, set_at, _, old = unpack(record.old)
+    new = record.new[value_start(record.new) :]
+    try:
+        claimed_id = _decode_claim(info).id
+        return apparent_ending(
+            claimed_id, _decode_record(old), _decode_record(new), set_at > claimed_at
+        )
+    except (ValueError, RecursionError):  # somebody has stored something else
+        return "none"

@@ -1,0 +1,43 @@
+"""Counting attempts must survive anything that a program stores among the keys of timers."""
+
+from itertools import product
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from uring.engine.timer_activity import TimerActivities
+from uring.keyspace.changes import Change
+from uring.keyspace.records import new_record
+from uring.node.monitoring.timer_attempts import count_attempts
+from uring.recipes.due_times import Timetable
+from uring.recipes.timers import ClaimInfo, Record
+
+CLAIM = ClaimInfo("id", 1, "host 1", 5000).encode().encode()
+RECORD = Record("id", 0, 0, Timetable(None, None, "UTC"))
+
+
+def change(key, new=None, old=None):
+    records = (b"" if each is None else new_record(None, 2, each) for each in (new, old))
+    return Change(3, b"ktimers/mail/" + key, *records)
+
+
+class CountingTests(SynchronousTestCase):
+    def counted(self, *changes):
+        activities = TimerActivities()
+        count_attempts(activities, changes)
+        activity = activities.add(b"mail")
+        return activity.succeeded, activity.failed, activity.delays.total
+
+    def test_a_crash_is_a_failure(self):
+        crashed = Record("id", 0, 0, RECORD.timetable, attempts=1, crashes=1, error="interrupted")
+        record = change(b"timer/a", crashed.encode().encode(), RECORD.encode().encode())
+        self.assertEqual(self.counted(change(b"run/a", old=CLAIM), record), (0, 1, 0))
+
+    def test_foreign_values_are_not_counted(self):
+        huge = CLAIM.replace(b"5000", b"9" * 400)
+        values = (b"", b"\xff", b"null", b'{"id":"\xff"}', b'{"x":' + b"[" * 100_000, huge)
+        for one, other in product(values, repeat=2):
+            entry = change(b"due/000000000001000/a", old=other)
+            self.assertEqual(self.counted(entry, change(b"run/a", one)), (0, 0, 0))
+            for following in change(b"timer/a", one, other), change(b"ending/a", other):
+                self.assertEqual(self.counted(change(b"run/a", old=one), following), (0, 0, 0))
+        self.assertEqual(self.counted(change(b"x", old=b""), change(b"run/a", CLAIM)), (0, 0, 0))
