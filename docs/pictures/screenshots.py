@@ -46,6 +46,8 @@ IN_DOCUMENTS = (
     "-not-a-member",
 )
 """By state and look; a healthy cluster has no name of its own."""
+TOPS = {"-cluster": "#cluster", "-load": "#partitions"}
+"""Where a picture in the documents begins, unless that is the top of the page."""
 VNODES = 64
 START_SECONDS = 180.0
 HISTORY_SECONDS = 32.0
@@ -223,11 +225,12 @@ class Scene:
         yield "-cluster"
         await page.evaluate(COLOUR_BY.format("Load"))
         await page.type("[data-key=orders] .inspector input", "42")
+        await page.command("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)  # no hovering
         yield "-load"
         await page.evaluate(COLOUR_BY.format("Owner"))
         await self.send_reminders()
         await page.evaluate("location.hash = '#jobs?q=customer/'")
-        await page.until("document.querySelector('#job-timer-list .tag.bad')")
+        await page.until("document.querySelector('#job-timer-list .tag.bad') !== null")
         yield "-jobs"
         await page.click("#job-timer-list tr:has(.tag.bad) a")
         await page.until_text("given up")
@@ -276,7 +279,7 @@ async def take(reactor: Any, directory: Path, everything: Path | None) -> None:
                 if everything is None and name not in IN_DOCUMENTS:
                     continue
                 await page.look_like(**size)
-                top = "#cluster" if state == "-cluster" and everything is None else "body"
+                top = TOPS.get(state, "body") if everything is None else "body"
                 await page.evaluate(f"document.querySelector('{top}').scrollIntoView()")
                 await scene.wait(1.5)
                 picture = await page.screenshot(whole=everything is not None)
