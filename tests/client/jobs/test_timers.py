@@ -90,6 +90,12 @@ class SettingTests(TimersTestCase):
 
 
 class RunningTests(TimersTestCase):
+    def test_ending_that_a_dead_worker_has_left_is_deleted(self):
+        self.done(self.admin.client.txn(then=[put_op(KEYS.ending + "a", "succeeded")]))
+        self.worker()
+        self.clock.run_for(2)
+        self.assertEqual(self.stored(), [])
+
     def test_replaced_and_cancelled(self):
         self.set("missed", after=0)
         self.clock.run_for(1)

@@ -8,7 +8,7 @@ from typing import Any
 from uring.client.errors import InvalidValue
 from uring.client.jobs.results import Result
 from uring.client.jobs.timers.exchange import Step
-from uring.client.jobs.timers.release import Release
+from uring.client.jobs.timers.release import EndingRemoval, Release
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
@@ -50,6 +50,9 @@ class OrphanRecovery:
             slot = SlotInfo.of(item)
             if slot is not None and self._absence_of_worker(slot.lease, item) is not None:
                 self._state.exchange.add(_AbandonedSlot(self._state, item, slot))
+        endings = self._state.keys.ending
+        async for item in session.calls.keys(endings):
+            self._state.exchange.add(EndingRemoval(self._state, item.key.removeprefix(endings)))
 
     def _absence_of_worker(self, lease: int, item: Item) -> dict[str, Any] | None:
         """If the worker that has created ``item`` is gone, return a condition that says so."""

@@ -127,7 +127,7 @@ class Release(Step):
 
     def _delete_ending(self) -> None:
         if self._states_ending:
-            self._state.exchange.add(_EndingRemoval(self._state, self.name))
+            self._state.exchange.add(EndingRemoval(self._state, self.name))
 
     def on_conflict(self, found: Found) -> bool:
         keys = self._state.keys
@@ -143,7 +143,7 @@ class Release(Step):
         self._has_space = False
 
 
-class _EndingRemoval(Step):
+class EndingRemoval(Step):
     """Nodes have counted an ending when it is stored.  Deleting it twice does no harm."""
 
     can_wait = True
