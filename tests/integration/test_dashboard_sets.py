@@ -86,6 +86,19 @@ class SetPageTests(BrowserTestCase):
         self.assertEqual(await page.evaluate("document.images.length"), 0)
         self.assertEqual(await page.evaluate("document.documentElement.scrollWidth"), PHONE[0])
 
+    async def test_cancelling_after_a_search_spares_the_other_timers(self):
+        await self.start_node()
+        await self.store(timer_keys("mail", "a/1", 60), timer_keys("mail", "b/1", 60))
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?set=mail'")
+        await self.until_in(page, "#job-timer-list", "b/1")
+        await page.type("#job-search", "a/")
+        await page.until("!document.getElementById('job-timer-list').innerText.includes('b/1')")
+        await page.click("#cancel-action button")
+        await self.confirm(page, "of mail")
+        await self.until_in(page, "#toast", "cancelled.")
+        self.assertEqual(await self.waiting("mail"), {"b/1"})
+
     async def test_a_pause_names_the_workers_that_ignore_it(self):
         await self.start_node()
         lease = await self.node.grant(600)

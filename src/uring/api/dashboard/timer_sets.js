@@ -11,6 +11,7 @@ import { byUrgency, latenessOf, timerPanel } from "./timers.js";
 // The field of each count is also the filter that lists its timers.
 const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up" };
 let shownSet = "";
+let shownSearch = "";
 
 const SPARKLINES_MAX = 50; // each takes a request
 const redraw = () => timerPanel.redraw();
@@ -35,11 +36,19 @@ function pauseText({ pause, held }) {
   return `This set ${origin}. ${counted(held, "due timer waits", "due timers wait")} until you resume it.`;
 }
 
-function drawChosen(set) {
+// The form starts with the search text, so that it does not cancel the timers that the search hides.
+function fillCancelForm(name, search) {
+  if (name === shownSet && search === shownSearch) return;
+  if (name !== shownSet) $("cancel-many").reset();
+  $("cancel-prefix").value = search;
+  shownSet = name;
+  shownSearch = search;
+}
+
+function drawChosen(set, search) {
   $("one-set").hidden = !set;
   if (!set) return;
-  if (shownSet !== set.name) $("cancel-many").reset();
-  shownSet = set.name;
+  fillCancelForm(set.name, search);
   const ignoredBy = set.pause?.ignored_by ?? [];
   const chosen = () => ({ prefix: $("cancel-prefix").value, key: $("cancel-key").value });
   write("h-set", set.name);
@@ -58,7 +67,7 @@ function draw(data, panel) {
   const { show, set, q, state } = route(), all = (data ?? []).toSorted(byUrgency);
   const chosen = all.find(({ name }) => name === set), sets = chosen ? [chosen] : all;
   $("job-timers").hidden = show === "schedules";
-  drawChosen(chosen);
+  drawChosen(chosen, q);
   const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
   update($("job-sets"),
     table("Sets of timers", ["Set", "Backlog", "Workers", ...Object.keys(COUNTS), ""], listed.map(setRow)),
