@@ -80,7 +80,7 @@ class JobPageTests(BrowserTestCase):
         keys = timer_keys("mail", "hook", -60, concurrency_key=HOSTILE)
         await self.store(client, keys, {Keys("mail").worker_key(1): worker})
         page = await self.opened(self.address)
-        await self.until_in(page, "#timer-list", "1 limited", "Largest backlogs: <")
+        await self.until_in(page, "#timer-list", "1 limited, for up to", "Largest backlogs: <")
         await page.evaluate(OPEN_JOBS)
         await self.until_in(page, "#job-sets", AS_TEXT)
         await self.until_in(page, "#job-timer-list", "limited")

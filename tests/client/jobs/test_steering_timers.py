@@ -53,6 +53,13 @@ class PauseTests(TimersTestCase):
         self.clock.run_for(5)
         self.assertEqual(self.started(), [])
 
+    def test_pause_warns_about_a_set_that_nothing_uses(self):
+        self.set("a", after=60)
+        with capturedLogs() as events:
+            self.done(self.timers.pause())
+            self.done(self.admin.client.timers("ste").pause())
+        self.assertEqual([each["name"] for each in events if "name" in each], ["ste"])
+
     def test_pause_warns_only_about_older_workers(self):
         self.worker()
         self.clock.run_for(1)

@@ -71,7 +71,7 @@ export function cancelManyButton(panel, set, subject, choose) {
     return bulkAction({
       countPage: (cursor) => request({ cursor, dry_run: true }), changePage: (cursor) => request({ cursor }),
       verb: "Cancel", past: "cancelled", chosen: [`of ${shortened(set)}`, ...conditions].join(" "), absence: `No timer matches. ${OUTBOX}`,
-      effect: `${conditions.length ? "They" : "These are all timers of the set. They"} are deleted with their data. Running jobs continue, and are not retried. ${OUTBOX}`,
+      effect: `${conditions.length ? "They" : "These are all timers of the set. They"} are deleted with their data, whatever their state. Running jobs continue, and are not retried. ${OUTBOX}`,
     })(progress);
   }
   return setButton(panel, set, { label: "Cancel timers …", subject, prepare });

@@ -25,11 +25,13 @@ function problemsOf(set) {
 }
 
 const needsAttention = (set) => problemsOf(set).length > 0 || set.paused;
-const behindBy = (set) => set.late ? set.overdue : 0;
+// A set that falls behind its own limits is not late, but its oldest timer shows the delay.
+const limitedFor = (set) => set.limited ? Math.max(0, Date.now() / 1000 - set.next) : 0;
+const behindBy = (set) => set.late ? set.overdue : limitedFor(set);
 
 // The set that is furthest behind comes first.
-export const byUrgency = (one, other) => behindBy(other) - behindBy(one) || other.paused - one.paused
-  || needsAttention(other) - needsAttention(one) || (other.limited > 0) - (one.limited > 0) || byName(one.name, other.name);
+export const byUrgency = (one, other) => (other.late > 0) - (one.late > 0) || behindBy(other) - behindBy(one) || other.paused - one.paused
+  || needsAttention(other) - needsAttention(one) || byName(one.name, other.name);
 
 const count = (number, label, isProblem) => element("span", isProblem && number ? "warn" : null, element("b", null, whole(number)), label);
 
@@ -37,7 +39,7 @@ function row(set) {
   const problems = problemsOf(set), untilNext = set.next - Date.now() / 1000;
   const next = set.next !== null && !set.late && !set.limited && !set.paused && (untilNext < 1 ? "due now" : `next in ${duration(untilNext)}`);
   const longest = set.longest_run >= 1 ? ` · the longest run has lasted ${duration(set.longest_run)}` : "";
-  const limited = set.limited ? ` · ${whole(set.limited)} limited` : "";
+  const limited = set.limited ? ` · ${whole(set.limited)} limited, for up to ${duration(limitedFor(set))}` : "";
   const backlogs = set.backlogs?.map(({ key, due }) => `${shortened(key)} (${whole(due)})`).join(", ");
   const made = element("li", null,
     problems.length ? icon("warn", "warn") : icon(set.paused ? "pause" : "clock"),

@@ -26,6 +26,10 @@ async def store_pause(context: Context, name: str) -> list[str]:
 
 
 async def pause_set(context: Context, name: str) -> None:
+    found = await context.calls.page(Keys(name).prefix, None, 2)
+    if all(each.key == Keys(name).paused for each in found.items):
+        text = "the set {name!r} has no timers and no workers; check its name"
+        context.runtime.log.warn(text, name=name)
     if older := await store_pause(context, name):
         context.runtime.log.warn(
             "workers older than uring 0.6 ignore the pause of the timers {name!r}: {workers}",
