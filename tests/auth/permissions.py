@@ -135,6 +135,7 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("GET", "/timers", None, READ, False),
     ("GET", "/timers/reminders", None, READ, False),
     ("GET", "/timers/reminders/list", None, READ, False),
+    ("GET", "/timers/reminders/chart", None, READ, False),
     ("GET", "/timers/reminders/show?timer=a", None, READ, False),
     ("POST", "/timers/reminders/trigger", {"timer": "a"}, WRITE, False),
     ("POST", "/timers/reminders/retry", {"timer": "a"}, WRITE, False),
