@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 from fastapi.testclient import TestClient
@@ -12,6 +12,13 @@ from trials.database import DATA, create_tables
 from uring.testing import UringNode
 
 ACME = {"name": "acme", "report_at": "08:00", "zone": "Asia/Tokyo"}
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, "the worker has not done its work"
+        time.sleep(0.05)
 
 
 @pytest.fixture
@@ -42,10 +49,7 @@ def test_subscription_during_an_outage_ends_the_trial(
 
 def test_subscriber_is_polled(web: TestClient) -> None:
     web.post("/tenants/acme/subscription")
-    deadline = time.monotonic() + 60
-    while not web.get("/tenants/acme").json()["polls"]:
-        assert time.monotonic() < deadline, "no worker has polled the subscriber"
-        time.sleep(0.05)
+    wait_until(lambda: web.get("/tenants/acme").json()["polls"])
 
 
 def test_service_is_not_ready_during_an_outage(web: TestClient, uring_node: UringNode) -> None:
@@ -75,8 +79,10 @@ def test_tenants_get_their_own_invitations(web: TestClient, uring_node: UringNod
     web.post("/tenants", json=ACME | {"name": "zeta"})
     addresses = [f"guest{number}@example.org" for number in range(5)]
     web.post("/tenants/acme/invitations", json={"addresses": addresses})
-    uring_node.advance(seconds=1)  # on SQLite, running jobs would delay the next request's relay
     web.post("/tenants/zeta/invitations", json={"addresses": ["ada@example.org"]})
+    # On SQLite, a running job can delay a request's relay, which ``advance`` does not wait for.
+    wait_until(lambda: len(web.get("/tenants/acme").json()["messages"]) >= 5)
+    wait_until(lambda: web.get("/tenants/zeta").json()["messages"])
     uring_node.advance(seconds=1)
     assert len(web.get("/tenants/acme").json()["messages"]) == 5
     assert web.get("/tenants/zeta").json()["messages"] == ["You have invited ada@example.org"]
