@@ -1,4 +1,4 @@
-"""What ``uring timers`` reads about a set: whether it exists, and what its workers are doing."""
+"""Checks that a timer set exists, and reads its workers' activity, for ``uring timers``."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def warn_if_misspelt(client: Client, set_name: str) -> None:
 
 @frozen
 class Workers:
-    """What the workers of a set are doing."""
+    """The current activity of a set's workers."""
 
     running: set[str]
     """The names of the timers that a live worker has claimed."""

@@ -1,4 +1,4 @@
-"""What a node has seen of each set of timers: totals since its start, and the last hour."""
+"""A node's statistics for each set of timers: totals since its start, and the last hour."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ BACKLOGS_SHOWN = 5
 
 @frozen
 class PublishedLimits:
-    """What the workers of a set say about their limits, and the slots that their runs have taken.
+    """The limits that a set's workers have published, and the slots that their runs have taken.
 
     A worker with a free place starts every due timer that its limits allow, so the remaining ones
     are limited.  The slots alone would not show that: those of a busy key are free for a moment

@@ -27,7 +27,7 @@ _log = StandardLog()
 
 
 class Attempt(NamedTuple):
-    """What an SDK needs to know about an attempt."""
+    """The attributes of an attempt that a tracing SDK records."""
 
     name: str
     timer: str | None

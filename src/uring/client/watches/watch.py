@@ -55,7 +55,7 @@ class Change:
 
     @property
     def kind(self) -> str:
-        """What happened: "put", "delete", or "conflict" for a ``cas`` that failed.
+        """The kind of change: "put", "delete", or "conflict" for a ``cas`` that failed.
 
         On the other channels, this is the event's name in snake case, such as "node_added".
         """

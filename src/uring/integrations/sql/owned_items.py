@@ -1,4 +1,4 @@
-"""What the handler of a set of items receives, and the transactions that it can open."""
+"""The item that a handler receives, and its fenced transactions."""
 
 from __future__ import annotations
 
