@@ -61,6 +61,8 @@ class TimerChartTests(BrowserTestCase):
 
     async def test_the_charts_of_all_nodes_agree_with_the_log(self):
         servers = (await self.formed(3)).servers
+        for server in servers:  # a node starts counting when it has caught up
+            await self.client(server.address).get("anything")
         client = self.client(servers[0].address)
         timers = client.timers("mail")
         workload = Workload(timers)

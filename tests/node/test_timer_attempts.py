@@ -4,8 +4,12 @@ from itertools import product
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.node.harness_cluster import HarnessClusterTestCase
+from tests.support.commands import delete, put
+from tests.support.node_harness import ELECTION
 from uring.engine.timer_activity import TimerActivities
 from uring.keyspace.changes import Change
+from uring.keyspace.commands import Txn
 from uring.keyspace.records import new_record
 from uring.node.monitoring.timer_attempts import count_attempts
 from uring.recipes.due_times import Timetable
@@ -41,3 +45,33 @@ class CountingTests(SynchronousTestCase):
             for following in change(b"timer/a", one, other), change(b"ending/a", other):
                 self.assertEqual(self.counted(change(b"run/a", old=one), following), (0, 0, 0))
         self.assertEqual(self.counted(change(b"x", old=b""), change(b"run/a", CLAIM)), (0, 0, 0))
+
+
+class CatchingUpTests(HarnessClusterTestCase):
+    def claim(self):
+        operations = (
+            delete("timers/mail/due/000000000001000/a"),
+            put("timers/mail/run/a", CLAIM.decode()),
+        )
+        self.harnesses[1].submit(put("timers/mail/due/000000000001000/a", ""))
+        self.harnesses[1].submit(Txn((), operations))
+        self.pass_time(1)
+
+    def started(self, node_id):
+        activities = self.harnesses[node_id].node.engine.measures.timers
+        return sum(activities.add(b"mail").delays.counts)
+
+    def test_a_node_counts_the_attempts_that_it_missed_during_a_network_partition(self):
+        self.found(3)
+        isolated = self.harnesses.pop(3)
+        self.claim()
+        isolated.pass_time(2 * ELECTION)
+        self.harnesses[3] = isolated
+        self.pass_time(3 * ELECTION)
+        self.assertEqual([self.started(each) for each in (1, 2, 3)], [1, 1, 1])
+
+    def test_a_new_node_does_not_count_the_attempts_in_the_old_log(self):
+        self.found(2)
+        self.claim()
+        self.add(3)
+        self.assertEqual([self.started(each) for each in (1, 2, 3)], [1, 1, 0])

@@ -143,7 +143,7 @@ class Components:
                 self.leases.on_applied(applied.leases)
                 now, is_current = context.clock.seconds(), self.serving.is_current()
                 self.lease_times.applied(now, is_current, applied.leases, applied.events)
-        if self.serving.is_current():  # a node that catches up would count old attempts as new
+        if self.serving.has_caught_up():  # the entries before that have attempts of the past
             for applied in outcomes.applied:
                 count_attempts(measures.timers, applied.events)
         if outcomes.conf_changes:

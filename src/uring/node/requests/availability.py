@@ -93,6 +93,10 @@ class ServingStatus:
         is_new = context.clock.seconds() - self.reads.caught_up_at < allowed
         return is_new and self.is_member and not context.installing
 
+    def has_caught_up(self) -> bool:
+        """Return whether this node has been current at any time since it started."""
+        return self.reads.caught_up_at > -math.inf or self.is_current()
+
     def refusal(self) -> Unavailable | None:
         """Return why this node answers nothing from its own state at the moment, or None."""
         return None if self.is_current() else self.unavailable()
