@@ -472,9 +472,9 @@ class FailureTests(AccessTestCase):
 
     def test_addresses_are_bounded(self) -> None:
         """So many addresses are remembered, and the oldest is forgotten first."""
-        from uring.api import authentication
+        from uring.api import token_guards
 
-        self.patch(authentication, "ADDRESSES_MAX", 2)
-        failures = authentication.Failures(Limits(token_failures=1), self.clock)
+        self.patch(token_guards, "ADDRESSES_MAX", 2)
+        failures = token_guards.Failures(Limits(token_failures=1), self.clock)
         codes = [failures.add(address).status for address in ("a", "b", "c", "b", "a")]
         self.assertEqual(codes, [401, 401, 401, 429, 401])

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import Any, TypeAlias
 
 from attrs import define, field, frozen
-from twisted.logger import Logger
 
 from uring.api.authorization import WHO, Guard
 from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
 from uring.api.rest.single_key import Keys
+from uring.api.token_guards import TokenGuards
 from uring.auth.tokens import Token
 from uring.engine.interface import Engine
-from uring.errors import TooManyFailures, Unauthorized, Unavailable
+from uring.errors import Unauthorized
 
-ADDRESSES_MAX = 4096
-"""The number of addresses whose failures are counted; the oldest is removed first."""
 PUBLIC = frozenset(
     (
         b"/",
@@ -49,8 +46,6 @@ _ABOUT_THE_NODE = PUBLIC | {
     b"/warnings",
 }
 
-_log = Logger(namespace="uring.tokens")
-
 MakeRoutes: TypeAlias = Callable[[Engine], tuple[Keys, Any]]
 
 
@@ -73,38 +68,6 @@ class TokenRoutes:
 
 
 @define(eq=False)
-class Failures:
-    """Counts wrong tokens by address.
-
-    The limit does not lock out valid tokens from the same address.  Secrets are too long to be
-    guessed; the limit only reduces the load and the log.
-    """
-
-    limits: Limits
-    clock: Any
-    _counts: dict[str, tuple[int, float]] = field(factory=dict, init=False)
-    """The number of failures, and the time of the first one."""
-
-    def add(self, address: str) -> Unauthorized | TooManyFailures:
-        now = self.clock.seconds()
-        limit, seconds = self.limits.token_failures, self.limits.token_failure_seconds
-        count, since = self._counts.pop(address, (0, now))
-        if now - since >= seconds:
-            count, since = 0, now
-        self._counts[address] = (count + 1, since)
-        if len(self._counts) > ADDRESSES_MAX:
-            del self._counts[next(iter(self._counts))]
-        if count < limit:
-            return Unauthorized("the token is wrong or was removed")
-        if count == limit:
-            _log.warn("many invalid tokens are coming from {address!r}", address=address)
-        return TooManyFailures(
-            "too many wrong tokens came from this address; wait before you try again",
-            max(1, round(since + seconds - now)),
-        )
-
-
-@define(eq=False)
 class Authenticator:
     """Finds the routes for each request by its token or, without one, by its certificate."""
 
@@ -116,15 +79,15 @@ class Authenticator:
     """Serves public paths without authentication."""
     anonymous: TokenRoutes = field(init=False)
     """Serves requests without a token: allows everything until there is a token, then nothing."""
-    failures: Failures = field(init=False)
+    _guards: TokenGuards = field(init=False)
     _by_token: dict[Token, TokenRoutes] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        guard = Guard(self.engine)
+        self._guards = TokenGuards(self.engine, self.limits, self.clock)
+        guard = self._guards.anonymous
         self.anonymous = TokenRoutes(guard, *self.make_routes(guard))
         self.public = TokenRoutes(guard, *self.make_routes(self.engine))
-        self.failures = Failures(self.limits, self.clock)
-        self.engine.access.on_change.append(self._tokens_changed)
+        self.engine.access.on_change.append(self._drop_removed_tokens)
 
     def authenticate_request(self, request: Any) -> TokenRoutes:
         """Return the routes for a request.  Raises Unauthorized, TooManyFailures, Unavailable."""
@@ -148,8 +111,7 @@ class Authenticator:
 
     def authenticate_certificate(self, name: str | None) -> TokenRoutes:
         """Return the routes for a client without a token; see :func:`certificate_name`."""
-        token = self.engine.access.find_certificate(name)
-        return self.anonymous if token is None else self._routes_of(token)
+        return self._routes_of(self._guards.for_certificate(name).token)
 
     def authenticate_header(
         self, authorization: str | None, address: str, transport: Any = None
@@ -157,28 +119,11 @@ class Authenticator:
         """Return the routes for an Authorization header; raises like :meth:`authenticate`."""
         if authorization is None or not self.engine.access.required:
             return self.authenticate_certificate(certificate_name(transport))
-        scheme, _, text = authorization.strip().partition(" ")
-        if scheme.lower() != "bearer":
-            raise Unauthorized(f"the Authorization header has no bearer token: {WHO}")
-        return self.authenticate(text.strip(), address)
+        return self._routes_of(self._guards.for_header(authorization, address).token)
 
     def authenticate(self, text: str, address: str) -> TokenRoutes:
-        """Return the routes for a token.  Raises Unauthorized, TooManyFailures, Unavailable.
-
-        As long as no token exists, any text is accepted.
-        """
-        access = self.engine.access
-        token = access.find(text)
-        if token is None and not self.engine.is_current():
-            raise Unavailable(
-                "this node cannot check tokens now: it may not know the newest ones; try again, or "
-                "ask another node"
-            )
-        if not access.required:
-            return self.anonymous
-        if token is None:
-            raise self.failures.add(address)
-        return self._routes_of(token)
+        """Return the routes for a token.  Raises Unauthorized, TooManyFailures, Unavailable."""
+        return self._routes_of(self._guards.authenticate(text, address).token)
 
     def is_unknown(self, request: Any) -> bool:
         """Tell whether a request needs a token, and has none that this node knows.
@@ -206,23 +151,16 @@ class Authenticator:
             return None
         return None if token is None else self._routes_of(token).keys
 
-    def _routes_of(self, token: Token) -> TokenRoutes:
+    def _routes_of(self, token: Token | None) -> TokenRoutes:
+        if token is None:
+            return self.anonymous
         found = self._by_token.get(token)
         if found is None:
-            guard = Guard(self.engine, token)
+            guard = self._guards.for_token(token)
             found = self._by_token[token] = TokenRoutes(guard, *self.make_routes(guard))
         return found
 
-    def _tokens_changed(self) -> None:
-        """Close the watches and backups of removed tokens.
-
-        This happens before they get any change that was applied together with the removal.  The
-        last messages to the clients are written later, where an error cannot harm the node.
-        """
-        for routes in (self.anonymous, *self._by_token.values()):
-            why = routes.guard.check_token()
-            if why is not None:
-                routes.guard.end_streams(why, partial(self.clock.callLater, 0))
+    def _drop_removed_tokens(self) -> None:
         knows = self.engine.access.knows
         self._by_token = {token: each for token, each in self._by_token.items() if knows(token)}
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from uring.api.authentication import Authenticator
 from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.api.rest.single_key import Keys
+from uring.api.token_guards import TokenGuards
 from uring.client.configuration import Configuration
 from uring.client.transport.requests import authorization
 from uring.client.witness.launcher import WatchedLease, Witness
@@ -33,9 +32,7 @@ class RunningEngine:
         self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
         self.engine.follows_all_members = False
         self.keepers: Keepers | None = None
-        self._authenticator = Authenticator(
-            self.engine, Limits(), runtime.reactor, lambda engine: (Keys(engine), None)
-        )
+        self._guards = TokenGuards(self.engine, Limits(), runtime.reactor)
         self._authorization = authorization(given.token).get("Authorization")
         self.engine.start()
 
@@ -49,10 +46,10 @@ class RunningEngine:
                 await self.engine.catch_up()
             except LoginFailed as error:
                 raise Unauthorized(str(error)) from None
-        return self._authenticator.authenticate_header(self._authorization, "").guard
+        return self._guards.for_header(self._authorization, "")
 
     def authenticate(self, token: str) -> Guard:
-        return self._authenticator.authenticate(token, "").guard
+        return self._guards.authenticate(token, "")
 
     async def stop(self) -> None:
         if self.keepers is not None:
