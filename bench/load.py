@@ -22,7 +22,7 @@ from bench.protocols import PROTOCOLS
 from uring.cli.load_generator.connection import Connection, Request
 from uring.cli.load_generator.generator import Load
 from uring.errors import UringError
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 PREPARED_BYTES = 64 << 20
 """Limit of the values in prepared requests, so that they fit into memory."""

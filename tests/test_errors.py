@@ -20,7 +20,7 @@ from uring.errors import (
     UringError,
     error_class,
 )
-from uring.runtime import errors as runtime_errors
+from uring.utils.runtime import errors as runtime_errors
 
 PACKAGE = Path(uring.__file__).parent
 

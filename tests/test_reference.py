@@ -20,9 +20,9 @@ from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.errors import UringError
-from uring.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 from uring.keyspace import limits as keyspace_limits
 from uring.testing import start_node
+from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 
 MODULES = (
     *("uring.client", "uring.client.asyncio", "uring.client.ring", "uring.client.sync"),

@@ -11,12 +11,12 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 FILES = (
     "uring/__init__.py",
     "uring/py.typed",
-    "uring/batching.py",
+    "uring/utils/batching.py",
     "uring/database.py",
     "uring/errors.py",
-    "uring/inputs",
+    "uring/utils/inputs",
     "uring/recipes",
-    "uring/runtime",
+    "uring/utils/runtime",
     "uring/client",
     "uring/integrations",
 )

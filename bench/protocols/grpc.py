@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
 from uring.client.errors import ProtocolError
-from uring.runtime.base import Runtime
-from uring.runtime.network import Network
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.network import Network
 
 _DATA, _HEADERS, _RESET, _SETTINGS, _PING, _GOAWAY, _WINDOW_UPDATE = 0, 1, 3, 4, 6, 7, 8
 _END_STREAM, _END_HEADERS, _ACK = 1, 4, 1

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
 from uring.client.errors import ProtocolError
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 
 class Http(Connection):

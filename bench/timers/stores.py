@@ -14,9 +14,9 @@ from bench.cluster import cpu_seconds_of, fetch
 from bench.timers.worker import BLOCKING
 from bench.uring import Uring
 from tests.support.postgres import Postgres
-from uring.batching import batched
 from uring.client.sync import Client
 from uring.recipes.timers import Keys
+from uring.utils.batching import batched
 
 
 def postgres_cpu_seconds(server: Postgres) -> float:

@@ -6,10 +6,10 @@ from uring.diagnosis import disks
 from uring.diagnosis.diagnose import CLOCK_SECONDS
 from uring.diagnosis.findings import Kind
 from uring.diagnosis.partitions_and_rings import STOP_SECONDS
-from uring.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
 from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 
 _FINDINGS = {
     Kind.CONFIGURATION: (

@@ -18,7 +18,6 @@ from uring.client.argument_checks import DATA_BYTES_MAX
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX, PER_KEY_MAX
 from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
-from uring.inputs.toml_file import TOML_BYTES_MAX
 from uring.keyspace import limits as keyspace
 from uring.node.monitoring.timeline import EVENTS_MAX
 from uring.recipes import assignments, keyed_timers, partitions, timer_history, timers
@@ -27,6 +26,7 @@ from uring.ring import model as ring
 from uring.ring import plans, transfers
 from uring.server.limit_options import GROUPS, AllLimits
 from uring.server.log_observers import WARNINGS_MAX
+from uring.utils.inputs.toml_file import TOML_BYTES_MAX
 from uring.watch import timeouts
 
 

@@ -2,9 +2,9 @@
 
 from docs.generate.markdown import require_described, table
 from uring.cli.common_options import OPTIONS
-from uring.inputs.misspellings import VARIABLES
 from uring.server.config_file import variables
 from uring.server.options import Options
+from uring.utils.inputs.misspellings import VARIABLES
 
 _OF_CLIENTS = {
     "URING_ENDPOINTS": "Comma-separated node addresses",

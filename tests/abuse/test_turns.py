@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, masked
-from uring.net.fair_share import SLICE_SECONDS
+from uring.utils.reactor.fair_share import SLICE_SECONDS
 
 HOST = b"Host: localhost\r\n"
 CHUNKED = (

@@ -17,7 +17,7 @@ from uring.api.http.fast_parser import PlainParser
 from uring.api.http.request import UringRequest
 from uring.api.websocket import protocol
 from uring.api.websocket.protocol import SessionFactory, SessionProtocol
-from uring.net.fair_share import FairShare
+from uring.utils.reactor.fair_share import FairShare
 
 
 class Receiver:

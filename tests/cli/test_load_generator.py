@@ -21,7 +21,7 @@ from uring.cli.load_generator.websocket import WebSocketConnection
 from uring.client import Item, Page, Reply
 from uring.client.errors import ProtocolError
 from uring.errors import BadRequest, Unavailable
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.twisted import TwistedRuntime
 
 
 class FakeConnection(Connection):

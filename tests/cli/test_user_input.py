@@ -12,7 +12,7 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 import uring
-from tests.inputs.forms import saved_forms
+from tests.utils.inputs.forms import saved_forms
 from uring.cli import exit_codes, output
 from uring.cli.common_options import OPTIONS
 from uring.cli.init.certificates import new_authority
@@ -25,10 +25,10 @@ from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.sync import Client
 from uring.errors import Unauthorized
-from uring.inputs.misspellings import VARIABLES, unknown_variables
 from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.server.config_file import variables
 from uring.server.options import Options
+from uring.utils.inputs.misspellings import VARIABLES, unknown_variables
 
 TOKEN = "0123456789abcdef.secret"
 ODD = "a\x1b[31m\x1b]0;title\x07\r\x9b\u202eé\tb\nc"

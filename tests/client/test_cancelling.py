@@ -9,7 +9,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import TestCase
 
 from uring.client import Client
-from uring.runtime.twisted_network import cancellable
+from uring.utils.runtime.twisted_network import cancellable
 
 
 class CancelTests(TestCase):

@@ -70,7 +70,7 @@ class FinalizerTests(HostTestCase):
     async def test_daemon_thread_within_the_client(self):
         """The interpreter stops the thread while it has the mutex of the loop."""
         await self.remaining_keys("""
-            from uring.runtime.threaded import process_loop
+            from uring.utils.runtime.threaded import process_loop
             job, pause = Job("job"), threading.Event()
             threading.Thread(target=process_loop().call, args=(pause.wait,), daemon=True).start()
             time.sleep(0.2)

@@ -213,7 +213,7 @@ class HostTests(HostTestCase):
         """A write after the end of a connection is dropped, as in asyncio's own loop."""
         script = """
             import asyncio, socket, uvloop
-            from uring.runtime.asyncio import AsyncioRuntime
+            from uring.utils.runtime.asyncio import AsyncioRuntime
             async def main():
                 lost = asyncio.get_running_loop().create_future()
                 class Receiver:

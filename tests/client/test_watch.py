@@ -13,7 +13,7 @@ from uring.client import Client
 from uring.client.watches import watch as watching
 from uring.client.watches.watch import Change, News, Snapshot, Watch
 from uring.errors import BadRequest, Forbidden, InternalError, Unauthorized, Unavailable
-from uring.runtime.twisted import DeferredFuture
+from uring.utils.runtime.twisted import DeferredFuture
 
 
 class FakeSocket:

@@ -27,7 +27,7 @@ from uring.client.lease_renewal import HeldLease
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import BY_WORKER, MEMORY_BYTES, LeaseWatcher, seconds
 from uring.errors import Unavailable
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.twisted import TwistedRuntime
 
 TTL = 1.0
 

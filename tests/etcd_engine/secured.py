@@ -16,7 +16,7 @@ from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.grpc.methods import Method
 from uring.etcd_protocol import messages as m
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 COMPACT = Method("KV/Compact", m.Response)
 ALARM = Method("Maintenance/Alarm", m.AlarmResponse, has_header=False)

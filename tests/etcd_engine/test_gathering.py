@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.etcd.connection import GATHER_SECONDS, Conversation
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.twisted import TwistedRuntime
 
 
 class Session:

@@ -13,7 +13,7 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_protocol import http2_frames as h2
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import encode
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.twisted import TwistedRuntime
 
 HEADER = m.ResponseHeader(revision=5)
 

@@ -26,7 +26,7 @@ from uring.peers.address import (
     parse,
 )
 from uring.peers.tls import Files
-from uring.runtime.twisted_hostnames import HostEndpoint
+from uring.utils.runtime.twisted_hostnames import HostEndpoint
 
 
 class AddressTests(SynchronousTestCase):

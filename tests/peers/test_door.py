@@ -15,10 +15,10 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import SiteTestCase, complete, parse
-from uring.net.fair_share import FairShare
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import MAGIC
 from uring.server.shared_port import TLS_HANDSHAKE, PeerOrHttpFactory
+from uring.utils.reactor.fair_share import FairShare
 
 
 class ClosableTransport(StringTransportWithDisconnection):

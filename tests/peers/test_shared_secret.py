@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.inputs.forms import saved_forms
 from tests.peers.base import LIMIT, MeshHarness, Wire, hello
+from tests.utils.inputs.forms import saved_forms
 from uring.peers.framing import encode_frame
 from uring.peers.hello import MAGIC, Hello, HelloRefused, Proof, encode_hello
 from uring.peers.shared_secret import NONCE_BYTES, Secret

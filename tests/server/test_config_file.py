@@ -12,7 +12,7 @@ from twisted.application.twist._options import TwistOptions
 from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.inputs.forms import saved_forms
+from tests.utils.inputs.forms import saved_forms
 from uring.peers.shared_secret import Secret
 from uring.server import plugin
 from uring.server.options import Options, Settings

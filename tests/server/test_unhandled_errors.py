@@ -13,12 +13,12 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from tests.peers.base import MeshHarness
 from uring.errors import NodeFailure, stops_node_on_error
-from uring.net.fair_share import FairShare
 from uring.node.fail_stop import ProgramTooOld
 from uring.peers.mesh import SWEEP_SECONDS, Mesh
 from uring.raft.invariants import InvariantViolation
 from uring.server.log_observers import UnhandledErrors
 from uring.store.failures import StoreDamaged, StoreFailed
+from uring.utils.reactor.fair_share import FairShare
 
 ERRORS = (ZeroDivisionError, StoreFailed, InvariantViolation, NodeFailure)
 

@@ -12,7 +12,6 @@ from functools import partial
 from attrs import frozen
 
 from uring.auth.permissions import needed
-from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read, write
 from uring.errors import NotFound
@@ -31,6 +30,7 @@ from uring.keyspace.limits import LEASES_SHOWN
 from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.ephemeral_keys import is_worker_key, purpose_of
 from uring.recipes.locks import count_holders, is_in_queue, is_lock_key, key_range, split_limit
+from uring.utils.batching import batched
 
 SEARCH_QUERIES = 16
 """The number of lists of leases in one search.  Those of etcd are short."""

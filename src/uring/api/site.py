@@ -26,7 +26,7 @@ from uring.api.schema.replies import Response
 from uring.api.websocket.protocol import SessionFactory
 from uring.engine.interface import Engine
 from uring.errors import Forbidden, UpgradeRequired, UringError
-from uring.net.fair_share import FairShare
+from uring.utils.reactor.fair_share import FairShare
 
 SWEEP_SECONDS = 1.0
 

@@ -20,7 +20,7 @@ _PRECEDENCE = (
 
 
 def _authorities(file: str) -> str:
-    from uring.runtime.tls_contexts import authorities
+    from uring.utils.runtime.tls_contexts import authorities
 
     authorities(file)
     return file

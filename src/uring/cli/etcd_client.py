@@ -25,8 +25,8 @@ from uring.etcd_engine.grpc.errors import LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import Method, R
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import Message
-from uring.runtime import threaded
-from uring.runtime.endpoints import SECURE
+from uring.utils.runtime import threaded
+from uring.utils.runtime.endpoints import SECURE
 
 PAGE_KEYS = 100
 """The number of keys that are read together, fewer than the operations of a transaction."""

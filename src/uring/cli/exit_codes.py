@@ -9,8 +9,8 @@ from typing import Any
 import click
 
 from uring.errors import BadRequest, Conflict, NotFound, PreconditionFailed, Unavailable, UringError
-from uring.inputs.escaping import printable
-from uring.inputs.files import InputError
+from uring.utils.inputs.escaping import printable
+from uring.utils.inputs.files import InputError
 
 OK = 0
 NOT_FOUND = 1

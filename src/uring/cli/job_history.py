@@ -11,7 +11,7 @@ from attrs import asdict
 from uring.cli.output import local_time, show_list, show_text
 from uring.cli.settings import Settings
 from uring.client.jobs.past_run import PastRun
-from uring.inputs.escaping import printable
+from uring.utils.inputs.escaping import printable
 
 ALL_TRACEBACKS = click.option(
     "--all-tracebacks", is_flag=True, help="Show all stored tracebacks, not only the newest."

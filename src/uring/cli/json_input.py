@@ -8,10 +8,10 @@ from typing import IO, Any
 
 import msgspec
 
-from uring.inputs import files
-from uring.inputs.files import InputError
-from uring.inputs.misspellings import quoted
-from uring.inputs.units import format_size
+from uring.utils.inputs import files
+from uring.utils.inputs.files import InputError
+from uring.utils.inputs.misspellings import quoted
+from uring.utils.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20
 """A node accepts far less, but a file can be indented, and in UTF-16."""

@@ -16,9 +16,9 @@ from uring.cli.common_options import OPTIONS, accept_everywhere, keys_of_setting
 from uring.cli.exit_codes import short_errors
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
-from uring.inputs.environment import clean
-from uring.inputs.files import InputError
-from uring.inputs.misspellings import PREFIX, unknown_variables
+from uring.utils.inputs.environment import clean
+from uring.utils.inputs.files import InputError
+from uring.utils.inputs.misspellings import PREFIX, unknown_variables
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

@@ -17,8 +17,8 @@ from uring.client.errors import ProtocolError, TlsFailed
 from uring.diagnosis.cluster_view import Outcome, ProbeResult, plain
 from uring.errors import UringError
 from uring.recipes import problems
-from uring.runtime import threaded
-from uring.runtime.endpoints import endpoint
+from uring.utils.runtime import threaded
+from uring.utils.runtime.endpoints import endpoint
 
 T = TypeVar("T")
 

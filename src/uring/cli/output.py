@@ -12,7 +12,7 @@ import click
 import msgspec
 
 from uring.cli.settings import Settings
-from uring.inputs import escaping
+from uring.utils.inputs import escaping
 
 _NUMBER = re.compile(r"-?[0-9]*")  # or an empty cell
 

@@ -12,9 +12,9 @@ from typing import IO, Any, TypeVar
 import click
 
 from uring.cli.progress import warn
-from uring.inputs.files import expand
-from uring.inputs.misspellings import quoted
-from uring.inputs.units import format_duration, format_size, parse_duration, parse_size
+from uring.utils.inputs.files import expand
+from uring.utils.inputs.misspellings import quoted
+from uring.utils.inputs.units import format_duration, format_size, parse_duration, parse_size
 
 T = TypeVar("T", int, float)
 

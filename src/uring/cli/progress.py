@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import click
 
-from uring.inputs.escaping import printable
+from uring.utils.inputs.escaping import printable
 
 REDRAW_SECONDS = 0.1
 _BAR_WIDTH = 24

@@ -20,11 +20,11 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.cli.settings_file import Default
-from uring.inputs.addresses import split_list
-from uring.inputs.escaping import printable
-from uring.inputs.files import InputError, read_pem
-from uring.inputs.misspellings import mistaken_variables
-from uring.runtime.endpoints import ETCD, SECURE, endpoint
+from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.escaping import printable
+from uring.utils.inputs.files import InputError, read_pem
+from uring.utils.inputs.misspellings import mistaken_variables
+from uring.utils.runtime.endpoints import ETCD, SECURE, endpoint
 
 if TYPE_CHECKING:
     from uring.client.local_cluster import LocalCluster
@@ -215,7 +215,7 @@ class Settings:
         """The files of the client's certificate and its key.  Raises click.BadParameter."""
         if self.cert_file is None and self.key_file is None:
             return None
-        from uring.runtime.tls_contexts import own_certificate
+        from uring.utils.runtime.tls_contexts import own_certificate
 
         try:
             return own_certificate(self.cert_file, self.key_file)

@@ -24,8 +24,8 @@ def read(options: Mapping[str, str]) -> dict[str, Default]:
     path = named or default_path()
     if not named and not os.path.exists(path):
         return {}
-    from uring.inputs.misspellings import quoted, suggestion
-    from uring.inputs.toml_file import TomlFile
+    from uring.utils.inputs.misspellings import quoted, suggestion
+    from uring.utils.inputs.toml_file import TomlFile
 
     file = TomlFile(path)
     found = {}

@@ -13,10 +13,10 @@ from uring.cli.progress import warn
 from uring.client import Timer
 from uring.client.sync import Client
 from uring.errors import Forbidden, UringError
-from uring.inputs.misspellings import suggestion
 from uring.recipes.timer_limits import PublishedLimits
 from uring.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
 from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
+from uring.utils.inputs.misspellings import suggestion
 
 
 def _exists(client: Client, set_name: str) -> bool:

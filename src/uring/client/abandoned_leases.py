@@ -13,7 +13,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Limits, Transport
 from uring.client.values import Value, value_bytes
 from uring.errors import OutcomeUnknown, Unavailable, UringError
-from uring.runtime.base import Runtime, Task
+from uring.utils.runtime.base import Runtime, Task
 
 LEASES_MAX = 1000
 """The maximum number of leases to track.  Any additional leases are left to expire."""

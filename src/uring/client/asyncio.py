@@ -13,7 +13,7 @@ import uring.client
 from uring.client.base import BaseClient
 from uring.client.configuration import configure
 from uring.client.context import Context
-from uring.runtime.asyncio import AsyncioRuntime
+from uring.utils.runtime.asyncio import AsyncioRuntime
 
 if TYPE_CHECKING:
     from uring.client.public_names import *  # noqa: F403

@@ -11,7 +11,7 @@ from uring.client.configuration import TESTING_VARIABLE
 from uring.client.errors import is_transient
 from uring.client.transport.rest_operations import Operation
 from uring.errors import NotFound, UringError
-from uring.inputs.environment import getenv
+from uring.utils.inputs.environment import getenv
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -12,12 +12,12 @@ from typing import Any, NamedTuple
 from uring.client.argument_checks import check_flag, check_seconds
 from uring.client.transport.failover import Limits
 from uring.client.transport.requests import authorization
-from uring.inputs.addresses import split_list
-from uring.inputs.environment import getenv, unquote
-from uring.inputs.files import expand, read_secret
-from uring.inputs.misspellings import mistaken_variables
-from uring.inputs.units import parse_duration
-from uring.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
+from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.environment import getenv, unquote
+from uring.utils.inputs.files import expand, read_secret
+from uring.utils.inputs.misspellings import mistaken_variables
+from uring.utils.inputs.units import parse_duration
+from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 TIMEOUT_SECONDS = 10.0
 """The default timeout, which is long enough for a leader election or a node's own timeout."""
@@ -80,7 +80,7 @@ def configure(
         limits = patient_limits(timeout, patience or 0.0, bool(repeat), len(nodes))
     ca = os.fspath(ca) if ca is not None else getenv("URING_CA") or local_ca
     if ca is not None:
-        from uring.runtime.tls_contexts import authorities
+        from uring.utils.runtime.tls_contexts import authorities
 
         authorities(ca)
         ca = os.path.abspath(expand(ca))  # it is read again later, perhaps after a chdir
@@ -98,7 +98,7 @@ def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
         key = key or (cert and getenv("URING_KEY"))
     if not cert and not key:
         return None
-    from uring.runtime.tls_contexts import own_certificate
+    from uring.utils.runtime.tls_contexts import own_certificate
 
     return own_certificate(cert and os.fspath(cert), key and os.fspath(key))
 

@@ -15,8 +15,8 @@ from uring.client.configuration import Configuration
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.failover import Transport
 from uring.client.transport.node_transport import NodeTransport
-from uring.runtime.base import Runtime
-from uring.runtime.network import Http
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.network import Http
 
 if TYPE_CHECKING:
     from uring.client.etcd.transport import EtcdTransport

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from inspect import CO_ASYNC_GENERATOR
 from typing import Any, TypeAlias
 
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 InLoop: TypeAlias = Callable[[Callable[[], object]], None]
 """A thread-safe function that schedules a call in an event loop; see :meth:`Runtime.threadsafe`."""

@@ -8,14 +8,14 @@ from typing import Any
 
 from uring.errors import BadRequest, Forbidden, Unauthorized, UringError, error_class
 from uring.recipes.errors import InvalidValue as InvalidValue
-from uring.runtime.errors import CertificateExpired as CertificateExpired
-from uring.runtime.errors import CertificateNotValidYet as CertificateNotValidYet
-from uring.runtime.errors import CertificateRefused as CertificateRefused
-from uring.runtime.errors import OwnCertificateExpired as OwnCertificateExpired
-from uring.runtime.errors import TlsFailed as TlsFailed
-from uring.runtime.errors import TlsNotSpoken as TlsNotSpoken
-from uring.runtime.errors import Unreachable as Unreachable
-from uring.runtime.errors import WrongCertificate as WrongCertificate
+from uring.utils.runtime.errors import CertificateExpired as CertificateExpired
+from uring.utils.runtime.errors import CertificateNotValidYet as CertificateNotValidYet
+from uring.utils.runtime.errors import CertificateRefused as CertificateRefused
+from uring.utils.runtime.errors import OwnCertificateExpired as OwnCertificateExpired
+from uring.utils.runtime.errors import TlsFailed as TlsFailed
+from uring.utils.runtime.errors import TlsNotSpoken as TlsNotSpoken
+from uring.utils.runtime.errors import Unreachable as Unreachable
+from uring.utils.runtime.errors import WrongCertificate as WrongCertificate
 
 RETRY_SECONDS = 0.25
 MALFORMED = (AttributeError, KeyError, TypeError, ValueError)

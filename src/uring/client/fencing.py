@@ -18,7 +18,7 @@ from uring.client.results import TxnResult
 from uring.client.transactions import as_list, compare, get_op, holds, put_op
 from uring.client.values import Value, key_from_json
 from uring.errors import Conflict
-from uring.runtime.base import Condition, Future, Runtime, resolve
+from uring.utils.runtime.base import Condition, Future, Runtime, resolve
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from uring.client.abandoned_leases import LeaseCalls
 from uring.client.values import Value
 from uring.client.witness.program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
 from uring.errors import NotFound, UringError
-from uring.runtime.base import Cancellable, Runtime
+from uring.utils.runtime.base import Cancellable, Runtime
 
 if TYPE_CHECKING:
     from uring.client.witness.launcher import WatchedLease, Witness

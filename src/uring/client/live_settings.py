@@ -23,7 +23,7 @@ from uring.client.results import Item
 from uring.client.values import Decoded
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Unavailable, UringError
-from uring.runtime.base import Condition, Task
+from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

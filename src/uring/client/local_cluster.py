@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from uring.client.transport.json_text import decode, encode
-from uring.inputs.environment import getenv
-from uring.runtime.endpoints import DEFAULT_ENDPOINT
+from uring.utils.inputs.environment import getenv
+from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT
 
 DIRECTORY = Path(getenv("URING_UP_DIR") or f"/tmp/uring-{os.getuid()}")
 

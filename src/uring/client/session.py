@@ -15,7 +15,7 @@ from uring.client.values import Value
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import Conflict, UringError
 from uring.recipes.locks import lock_key
-from uring.runtime.base import Condition, Task
+from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

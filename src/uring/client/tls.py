@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import define
 
-from uring.runtime.tls_contexts import authorities
+from uring.utils.runtime.tls_contexts import authorities
 
 
 @define

@@ -10,7 +10,7 @@ from uring.client.configuration import configure
 from uring.client.context import Context
 
 try:
-    from uring.runtime.twisted import TwistedRuntime
+    from uring.utils.runtime.twisted import TwistedRuntime
 except ModuleNotFoundError as error:
     raise ImportError(
         "uring.client.Client needs Twisted, which comes with the full uring package; without it, "

@@ -16,8 +16,8 @@ from uring.client.transport.keepalive import QUIET_SECONDS, Liveness
 from uring.client.transport.websocket_frames import NoWebSocket, WebSocket
 from uring.client.watches.subscription import Subscription
 from uring.errors import OutcomeUnknown, Unavailable, UringError
-from uring.runtime.base import Condition, Future, Runtime, resolve
-from uring.runtime.errors import none_reachable
+from uring.utils.runtime.base import Condition, Future, Runtime, resolve
+from uring.utils.runtime.errors import none_reachable
 
 if TYPE_CHECKING:
     from uring.client.transport.failover import Transport
@@ -32,7 +32,7 @@ def _as_runtime(given: Any) -> Runtime:
     """Return a runtime as it is, and the runtime of a reactor."""
     if isinstance(given, Runtime):
         return given
-    from uring.runtime.twisted import TwistedRuntime
+    from uring.utils.runtime.twisted import TwistedRuntime
 
     return TwistedRuntime(given)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from uring.diagnosis.cluster_view import ClusterView
 from uring.diagnosis.findings import RENEW, Finding, Kind
-from uring.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
+from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 
 DAY_SECONDS = 86400
 

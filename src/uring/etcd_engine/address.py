@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl, unquote
 
 from attrs import evolve, field, frozen
 
-from uring.inputs.files import expand, read_secret
-from uring.runtime.endpoints import SECURE, endpoint
+from uring.utils.inputs.files import expand, read_secret
+from uring.utils.runtime.endpoints import SECURE, endpoint
 
 SCHEMES = {"etcd://": "", "etcds://": SECURE}
 """The schemes, and what the endpoints begin with; the second one stands for TLS."""
@@ -37,7 +37,7 @@ class Login:
 @frozen
 class EtcdAddress:
     endpoints: tuple[str, ...]
-    """As :func:`uring.runtime.endpoints.endpoint` returns them."""
+    """As :func:`uring.utils.runtime.endpoints.endpoint` returns them."""
     prefix: bytes
     """All keys of uring begin with this."""
     ca: str | None = None

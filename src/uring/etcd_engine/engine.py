@@ -56,8 +56,8 @@ from uring.keyspace.commands import (
 from uring.keyspace.leases import other_keys
 from uring.keyspace.records import KeyValue
 from uring.keyspace.txn_validation import only_reads
-from uring.runtime.base import Cancellable, Task
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.base import Cancellable, Task
+from uring.utils.runtime.twisted import TwistedRuntime
 from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")

@@ -13,9 +13,9 @@ from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_protocol import messages as m
-from uring.runtime.base import Runtime
-from uring.runtime.http import HttpClient
-from uring.runtime.network import NoResponse
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.http import HttpClient
+from uring.utils.runtime.network import NoResponse
 
 NEARLY_FULL = 0.8
 """The share of the quota from which a database is reported."""

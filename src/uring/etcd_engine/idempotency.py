@@ -37,7 +37,7 @@ from uring.keyspace.commands import (
     Txn,
     TxnResult,
 )
-from uring.runtime.base import Runtime, Task
+from uring.utils.runtime.base import Runtime, Task
 
 KEEP_SECONDS = 60.0
 """A marker lasts for at least this time, and for at most twice as long."""

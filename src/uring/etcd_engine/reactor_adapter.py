@@ -14,10 +14,10 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from uring.errors import UringError
-from uring.runtime.base import Cancellable, Runtime, resolve
-from uring.runtime.errors import unreachable
-from uring.runtime.network import Receiver, Stream
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.base import Cancellable, Runtime, resolve
+from uring.utils.runtime.errors import unreachable
+from uring.utils.runtime.network import Receiver, Stream
+from uring.utils.runtime.twisted import TwistedRuntime
 
 T = TypeVar("T")
 

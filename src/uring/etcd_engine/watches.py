@@ -22,7 +22,7 @@ from uring.keyspace.changes import Change
 from uring.keyspace.commands import Range
 from uring.keyspace.keys import after
 from uring.recipes.locks import resembles_lock_key
-from uring.runtime.base import Cancellable, Condition, Runtime, resolve
+from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 from uring.watch import Sink, Subscription, Watch
 from uring.watch.recent_changes import notifications
 from uring.watch.subscription import FAILED, Mode

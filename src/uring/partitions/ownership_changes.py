@@ -18,13 +18,13 @@ import msgspec
 from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
-from uring.batching import batched
 from uring.keyspace.commands import ASSIGNMENT, Compare, DeleteRange, Op, Put, Txn
 from uring.partitions.balancing import Targets, failed_on
 from uring.partitions.loads import Loads, Noted, next_sample, read_loads
 from uring.partitions.model import Owned, Ownership, Partitions, stored
 from uring.partitions.move_history import MoveLog, Reason
 from uring.partitions.probation import Crashes
+from uring.utils.batching import batched
 
 CHANGES_MAX = 2000
 """The most owners that a transaction changes, so that nodes apply it in some ten milliseconds."""

@@ -58,7 +58,7 @@ def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
     # Not at the top, because it loads TLS, and the command line imports this module.
     from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, clientFromString
 
-    from uring.runtime.twisted_hostnames import HostEndpoint
+    from uring.utils.runtime.twisted_hostnames import HostEndpoint
 
     if not _is_host_port(text):
         return clientFromString(reactor, text)

@@ -13,7 +13,6 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from uring.net.sockets import write_now
 from uring.peers.codec import PeerMessage, decode_messages, encode_messages
 from uring.peers.framing import FrameDecoder, FrameError, encode_frame
 from uring.peers.hello import (
@@ -33,6 +32,7 @@ from uring.peers.shared_secret import Secret, Side
 from uring.raft.encoding import DecodeError
 from uring.raft.messages import Append
 from uring.raft.storage import data_size
+from uring.utils.reactor.sockets import write_now
 
 UNACKNOWLEDGED_MILLISECONDS = 5000
 """The kernel closes a connection if the peer does not acknowledge sent bytes within this time."""

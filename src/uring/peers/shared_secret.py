@@ -19,8 +19,8 @@ from typing import Literal
 
 from attrs import field, frozen
 
-from uring.inputs.environment import unquote
-from uring.inputs.files import InputError, decode
+from uring.utils.inputs.environment import unquote
+from uring.utils.inputs.files import InputError, decode
 
 NONCE_BYTES = 32
 SECRET_BYTES_MIN = 16

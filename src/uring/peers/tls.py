@@ -26,9 +26,9 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from uring.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
-from uring.inputs.files import expand, read_pem
 from uring.peers.certificate_names import client_name, host_names, node_name
+from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
+from uring.utils.inputs.files import expand, read_pem
 
 _PROBLEMS = {
     7: "is not signed by the authority that it names",

@@ -18,7 +18,6 @@ from uring.api.etcd.server import EtcdFactory
 from uring.api.site import ProbesFactory, UringSite, make_site
 from uring.engine.interface import Engine
 from uring.errors import UringError
-from uring.net.fair_share import FairShare
 from uring.peers.address import advertised, canonical
 from uring.ring.rings import Rings
 from uring.server.certificate_checks import objections
@@ -28,6 +27,7 @@ from uring.server.options import Settings
 from uring.server.security import secure
 from uring.server.shared_port import PeerOrHttpFactory
 from uring.server.startup_checks import listen
+from uring.utils.reactor.fair_share import FairShare
 
 RELOAD_SECONDS = 24 * 3600.0
 """How often the certificates are read again, which also warns of those that expire soon."""

@@ -12,11 +12,11 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-from uring.inputs.addresses import split_list
-from uring.inputs.environment import clean
-from uring.inputs.files import InputError
-from uring.inputs.misspellings import PREFIX, quoted, suggestion
-from uring.inputs.toml_file import TomlFile
+from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.environment import clean
+from uring.utils.inputs.files import InputError
+from uring.utils.inputs.misspellings import PREFIX, quoted, suggestion
+from uring.utils.inputs.toml_file import TomlFile
 
 _BOOLEANS = {
     **dict.fromkeys(("1", "true", "yes", "on"), True),

@@ -9,9 +9,9 @@ import attrs
 from attrs import field, frozen
 
 from uring.api.client_limits import Limits
-from uring.inputs.misspellings import suggestion
-from uring.inputs.units import parse_duration, parse_size
 from uring.peers.framing import PeerLimits
+from uring.utils.inputs.misspellings import suggestion
+from uring.utils.inputs.units import parse_duration, parse_size
 
 
 @frozen(kw_only=True)

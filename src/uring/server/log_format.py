@@ -22,7 +22,7 @@ from twisted.logger import (
 from twisted.python import log as legacy_log
 from twisted.python.failure import Failure
 
-from uring.net.log_files import file_observer, is_terminal
+from uring.utils.reactor.log_files import file_observer, is_terminal
 
 _OWN = ("time", "level", "system", "message", "traceback")
 _LEGACY = frozenset(

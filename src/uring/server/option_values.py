@@ -13,11 +13,11 @@ from contextlib import suppress
 from attrs import frozen
 from twisted.python.usage import UsageError
 
-from uring.inputs.addresses import without_scheme
-from uring.inputs.files import expand
-from uring.inputs.misspellings import quoted
-from uring.inputs.units import parse_duration, parse_size
 from uring.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
+from uring.utils.inputs.addresses import without_scheme
+from uring.utils.inputs.files import expand
+from uring.utils.inputs.misspellings import quoted
+from uring.utils.inputs.units import parse_duration, parse_size
 
 CLUSTER_NAME_MAX = 64
 """Characters of a name that fits into a title."""

@@ -15,11 +15,6 @@ from attrs import field, frozen
 from twisted.python import usage
 
 from uring.api.client_limits import Limits
-from uring.inputs.addresses import split_list
-from uring.inputs.environment import getenv, unquote
-from uring.inputs.files import InputError
-from uring.inputs.misspellings import quoted, unknown_variables
-from uring.inputs.units import format_size
 from uring.node.settings import HISTORY_CAP_BYTES
 from uring.peers.address import canonical
 from uring.ring.model import SIZE_MAX
@@ -28,6 +23,11 @@ from uring.server.cluster_options import initial_peers, token_digest, with_certi
 from uring.server.config_file import Argument, Kind, arguments
 from uring.server.limit_options import AllLimits
 from uring.server.start_command import start_command
+from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.environment import getenv, unquote
+from uring.utils.inputs.files import InputError
+from uring.utils.inputs.misspellings import quoted, unknown_variables
+from uring.utils.inputs.units import format_size
 
 NODE_ID_MAX = 2**63 - 1
 """Many tools that show IDs know only signed 64-bit integers."""

@@ -12,8 +12,8 @@ from attrs import asdict
 from twisted.application.service import IService
 from twisted.python.usage import UsageError
 
-from uring.inputs.escaping import one_line
 from uring.server import options as of_a_node
+from uring.utils.inputs.escaping import one_line
 
 __all__ = ["Options", "makeService"]
 

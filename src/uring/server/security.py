@@ -10,11 +10,11 @@ from attrs import evolve, field, frozen
 from twisted.logger import Logger
 
 from uring.auth.tokens import Access
-from uring.inputs.certificate_renewal import file_versions
 from uring.peers.address import is_local, listener
 from uring.peers.shared_secret import Secret
 from uring.peers.tls import ClientTls, Files, PeerTls
 from uring.server.options import Settings
+from uring.utils.inputs.certificate_renewal import file_versions
 
 SECRET_VARIABLE = "URING_PEER_SECRET"
 SECRET_BYTES_MAX = 4096

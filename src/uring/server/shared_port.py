@@ -12,10 +12,10 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 from twisted.python.failure import Failure
 
 from uring.errors import BadRequest, TlsRequired
-from uring.net.fair_share import FairShare
 from uring.peers.framing import PeerLimits
 from uring.peers.hello import MAGIC
 from uring.server.file_descriptors import Reserve
+from uring.utils.reactor.fair_share import FairShare
 
 TLS_HANDSHAKE = b"\x16"
 """The first byte of a TLS connection."""

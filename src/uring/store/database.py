@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from attrs import define, field
 
-from uring.batching import batched
+from uring.utils.batching import batched
 from uring.store.failures import Health
 from uring.store.leveldb import MIB, Cursor, LevelDB, Readable, open_cursor, read, seek_all
 from uring.store.records import APPENDED_END, COVERED, DATA

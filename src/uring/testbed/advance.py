@@ -11,8 +11,8 @@ from uring.client.jobs import time_travel
 from uring.client.jobs.time_travel import TestNode, Worker
 from uring.client.key_calls import KeyCalls
 from uring.client.sync import Client
-from uring.runtime.base import monotonic
-from uring.runtime.threaded import run
+from uring.utils.runtime.base import monotonic
+from uring.utils.runtime.threaded import run
 
 POLL_SECONDS = 0.005
 QUIET_ROUNDS = 2

@@ -20,7 +20,7 @@ from uring.cli.doctor.report import _with_options
 from uring.cli.settings import Settings, Source
 from uring.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.diagnosis.findings import Kind
-from uring.runtime.errors import tls_failed
+from uring.utils.runtime.errors import tls_failed
 
 
 def secure(result):

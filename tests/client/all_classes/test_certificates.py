@@ -16,7 +16,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.errors import CertificateRefused, WrongCertificate
 from uring.errors import Conflict, Forbidden, Unauthorized
-from uring.runtime.tls_contexts import authorities
+from uring.utils.runtime.tls_contexts import authorities
 
 
 class CertificateTestCase(BlockingTestCase):

@@ -8,7 +8,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
 from uring.client.fencing import FencedKey
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 
 @for_all_classes(fallbacks=True)

@@ -19,7 +19,7 @@ from tests.client.all_classes.flavours import Asyncio, Sync
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockTimeout, SelfDeadlock
 from uring.client.errors import InvalidType, InvalidValue
-from uring.runtime.threaded import process_loop
+from uring.utils.runtime.threaded import process_loop
 
 BLOCKS = (
     lambda client: client.lock("jobs", ttl=600),

@@ -16,7 +16,7 @@ from uring.client.watches.subscription import Subscription
 from uring.client.watches.watch import News, Snapshot
 from uring.errors import NotFound
 from uring.recipes.partitions import partition_number
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 
 class OwnerTests(PartitionsTestCase):

@@ -19,9 +19,9 @@ from uring.client.transport.failover import Limits
 from uring.client.transport.node_transport import NodeTransport
 from uring.client.transport.requests import Request
 from uring.errors import OutcomeUnknown, Unavailable
-from uring.runtime.http import HttpClient
-from uring.runtime.threaded import ThreadedRuntime, run
-from uring.runtime.tls_contexts import authorities
+from uring.utils.runtime.http import HttpClient
+from uring.utils.runtime.threaded import ThreadedRuntime, run
+from uring.utils.runtime.tls_contexts import authorities
 
 SECONDS = 30.0
 Answer = Callable[[bytes], bytes]

@@ -22,7 +22,7 @@ from uring.client.transport.node_transport import NodeTransport
 from uring.client.transport.requests import Answer, Request
 from uring.client.transport.treq_client import TreqClient
 from uring.errors import NoLeader, OutcomeUnknown, Unavailable
-from uring.runtime.twisted import TwistedRuntime
+from uring.utils.runtime.twisted import TwistedRuntime
 
 Behaviour = Callable[[], Deferred[Any]]
 

@@ -22,8 +22,8 @@ from tests.long.sim.remote import DELAY, Process
 from uring.api.client_limits import Limits
 from uring.api.site import make_site
 from uring.client import Client
-from uring.runtime.errors import unreachable
-from uring.runtime.network import Receiver
+from uring.utils.runtime.errors import unreachable
+from uring.utils.runtime.network import Receiver
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life
@@ -121,7 +121,7 @@ class _NodeEnd(StringTransport):
 
 @define(eq=False)
 class Socket:
-    """One connection, in which nothing overtakes.  See :class:`uring.runtime.network.Stream`."""
+    """One connection, in which nothing overtakes.  See :class:`uring.utils.runtime.network.Stream`."""
 
     program: Program
     life: Life

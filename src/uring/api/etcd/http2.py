@@ -21,7 +21,7 @@ from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.site import UringSite
 from uring.etcd_protocol import http2_frames as h2
 from uring.etcd_protocol.http2_frames import Http2Error, Kind, Reason, frame, without_padding
-from uring.net.sockets import write_now
+from uring.utils.reactor.sockets import write_now
 
 TURN_BYTES = 4 << 20
 """The data of large responses that is passed to the socket at once, which copies it twice."""

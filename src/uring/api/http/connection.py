@@ -13,8 +13,8 @@ from uring.api.http.request import UringRequest, is_ours
 from uring.api.schema import replies
 from uring.api.schema.replies import Response
 from uring.errors import BadRequest, UringError
-from uring.net.http_channel import ExtensibleChannel
-from uring.net.sockets import unsent_bytes, write_now
+from uring.utils.reactor.http_channel import ExtensibleChannel
+from uring.utils.reactor.sockets import unsent_bytes, write_now
 
 EAGER_BYTES = 16 * 1024
 """The amount of data that is read during a request, to notice if the client disconnects."""

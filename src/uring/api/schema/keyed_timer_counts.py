@@ -16,7 +16,6 @@ from typing import Any
 from attrs import define, field, frozen
 
 from uring.api.schema.named_sets import prefix_range
-from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import compute, read
 from uring.keyspace.commands import Range, RangeResult
@@ -24,6 +23,7 @@ from uring.keyspace.records import CLIENT, KeyValue
 from uring.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.recipes.timer_limits import PublishedLimits
 from uring.recipes.timers import Keys, WorkerInfo
+from uring.utils.batching import batched
 
 FEW_KEYS = 100
 """More keys are decoded in a thread."""

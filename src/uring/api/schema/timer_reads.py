@@ -14,7 +14,6 @@ from uring.api.schema.keyed_timer_counts import read_limits
 from uring.api.schema.named_sets import prefix_range
 from uring.api.schema.timer_counts import is_held
 from uring.api.schema.timer_sets import require_set
-from uring.batching import batched
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import NotFound
@@ -24,6 +23,7 @@ from uring.recipes.timer_history import Event, History, keep_of
 from uring.recipes.timer_limits import PublishedLimits
 from uring.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt, is_late
 from uring.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
+from uring.utils.batching import batched
 
 NAMES_PER_READ = 40
 """Each name has three keys, and etcd reads at most 128 together."""

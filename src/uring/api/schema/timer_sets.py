@@ -6,8 +6,8 @@ from uring.api.schema.named_sets import prefix_range, set_names
 from uring.engine.interface import Engine
 from uring.engine.requests import read
 from uring.errors import Forbidden, NotFound
-from uring.inputs.misspellings import suggestion
 from uring.recipes.timers import PREFIX, Keys
+from uring.utils.inputs.misspellings import suggestion
 
 
 async def similar_set(engine: Engine, name: str, is_stale: bool = False) -> str:

@@ -19,9 +19,9 @@ from uring.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.api.websocket.large_replies import LargeReplies
 from uring.api.websocket.session import Session
 from uring.errors import BadRequest, UringError, error_class
-from uring.net.fair_share import FairShare
-from uring.net.sockets import write_now
-from uring.net.websocket_protocol import ExtensibleProtocol
+from uring.utils.reactor.fair_share import FairShare
+from uring.utils.reactor.sockets import write_now
+from uring.utils.reactor.websocket_protocol import ExtensibleProtocol
 
 _log = Logger(namespace="uring.websocket")
 

@@ -20,7 +20,7 @@ from uring.client.partitions import operator_actions
 from uring.client.sync import Client
 from uring.errors import NotFound
 from uring.recipes.assignments import Keys, placement
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 _set = click.argument("set_name", metavar="SET")
 _name = click.argument("name")

@@ -24,8 +24,8 @@ from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.client.transport.requests import authorization
 from uring.errors import UringError
-from uring.runtime import threaded
-from uring.runtime.base import Runtime
+from uring.utils.runtime import threaded
+from uring.utils.runtime.base import Runtime
 
 PREFIX = "uring-bench/"
 SECONDS = 10.0

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator
 import click
 from attrs import define, field
 
-from uring.batching import batched
 from uring.cli import exit_codes
 from uring.cli.etcd_client import PAGE_KEYS, EtcdClient
 from uring.cli.exit_codes import Stop
@@ -21,8 +20,9 @@ from uring.cli.with_client import errors_as_exits
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
 from uring.etcd_protocol.messages import KeyValue
-from uring.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
 from uring.recipes.ephemeral_keys import is_keeper_key, is_worker_key
+from uring.utils.batching import batched
+from uring.utils.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
 
 FOLLOW_SECONDS = 1.0
 RAISE_SECONDS = 10.0

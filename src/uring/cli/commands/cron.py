@@ -19,9 +19,9 @@ from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
 from uring.client.sync import Client, Run
-from uring.inputs.units import parse_duration
 from uring.recipes.schedules.state import Missed
-from uring.runtime import threaded
+from uring.utils.inputs.units import parse_duration
+from uring.utils.runtime import threaded
 
 _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)}
 """Exit codes of a child that was killed by the same signal that is stopping this process."""

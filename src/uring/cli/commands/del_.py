@@ -15,7 +15,7 @@ from uring.client.base import BaseClient
 from uring.client.sync import Client
 from uring.client.transactions import delete_op
 from uring.client.values import key_to_json, to_json
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 _PAGE = 1000
 

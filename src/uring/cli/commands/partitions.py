@@ -19,7 +19,7 @@ from uring.client.partitions import operator_actions, partition_count
 from uring.client.sync import Client
 from uring.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
 from uring.recipes.partitions import COUNT_MAX, count_in
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 POLL_SECONDS = 0.25
 RANGES_SHOWN = 12

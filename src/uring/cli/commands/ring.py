@@ -21,8 +21,8 @@ from uring.client import RingNode
 from uring.client.sync import Client
 from uring.diagnosis.partitions_and_rings import as_text
 from uring.errors import NotFound
-from uring.inputs.files import InputError
 from uring.recipes.partitions import count_in, ranges
+from uring.utils.inputs.files import InputError
 
 SIZE_MAX = 1 << 20
 WEIGHT_MAX = 65535

@@ -17,7 +17,7 @@ from uring.cli.timer_sets import require_set
 from uring.cli.with_client import with_client
 from uring.client.jobs.timers.pausing import store_pause
 from uring.client.sync import Client
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 set_argument = click.argument("set_name", metavar="SET")
 _OUTBOX = "Timers whose rows still wait in an outbox are not seen, and will be set later."

@@ -46,12 +46,12 @@ from uring.client.jobs.time_arguments import check_zone
 from uring.client.jobs.timers.history_cleanup import delete_history
 from uring.client.jobs.timers.key_removal import remove_keys
 from uring.client.sync import Client
-from uring.inputs.files import InputError
-from uring.inputs.units import format_duration, parse_duration
 from uring.recipes.due_times import find_zone
 from uring.recipes.timer_history import SetOptions, keep_of
 from uring.recipes.timers import Keys, Record
-from uring.runtime import threaded
+from uring.utils.inputs.files import InputError
+from uring.utils.inputs.units import format_duration, parse_duration
+from uring.utils.runtime import threaded
 
 _name = click.argument("name")
 _replace = click.option(

@@ -16,8 +16,8 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.errors import BadRequest
-from uring.inputs.files import InputError
-from uring.inputs.misspellings import quoted, suggestion
+from uring.utils.inputs.files import InputError
+from uring.utils.inputs.misspellings import quoted, suggestion
 
 _PARTS = ("compare", "then", "else")
 

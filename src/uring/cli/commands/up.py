@@ -30,9 +30,9 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
 from uring.client.local_cluster import Access, announced, lock_ports, running
 from uring.errors import UringError
-from uring.inputs.files import read_text
-from uring.runtime.endpoints import SECURE
-from uring.runtime.tls_contexts import authorities
+from uring.utils.inputs.files import read_text
+from uring.utils.runtime.endpoints import SECURE
+from uring.utils.runtime.tls_contexts import authorities
 
 FAILED = 1
 HOST = "127.0.0.1"

@@ -10,7 +10,7 @@ from string import Template
 
 from uring.cli.incident.report import LEVELS, Event, Report, Source, spans
 from uring.cli.output import one_line
-from uring.inputs.escaping import printable
+from uring.utils.inputs.escaping import printable
 
 _SIGNS = {"leader": "★", "silent": "◌", "heard": "●", "fault": "▲", "mended": "●", "stalled": "▲"}
 _STATES = {"leads": "leads", "away": "no response", "fault": "fault"}

@@ -14,7 +14,7 @@ from uring.cli.settings import Settings
 from uring.diagnosis.cluster_view import ClusterView, ProbeResult
 from uring.diagnosis.findings import Finding
 from uring.errors import UringError
-from uring.runtime import threaded
+from uring.utils.runtime import threaded
 
 SAME_SECONDS = 5.0
 """Events of several nodes within this time are the same event."""

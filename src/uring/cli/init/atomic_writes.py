@@ -17,7 +17,7 @@ from tempfile import mkdtemp
 
 import msgspec
 
-from uring.inputs.files import InputError, read_text
+from uring.utils.inputs.files import InputError, read_text
 
 _STRING = r'"[^"\n]*"' r"|'[^'\n]*'"
 _LIST = rf"\[(?:{_STRING}|#.*\n|[\s,])*\]"

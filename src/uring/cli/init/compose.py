@@ -18,7 +18,7 @@ from uring.cli.init import compose_file, templates
 from uring.cli.init.addresses import DEFAULT_PORT, Address
 from uring.cli.init.atomic_writes import replace_file, write_files
 from uring.cli.init.folders import ClusterFolder
-from uring.inputs.files import read_bytes, read_text
+from uring.utils.inputs.files import read_bytes, read_text
 
 CONTAINERFILE = "contrib/container/Containerfile"
 SHARED_NAME = "uring"

@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from uring.inputs.files import InputError
+from uring.utils.inputs.files import InputError
 
 
 def load(text: str, name: str) -> dict[str, Any]:

@@ -39,9 +39,9 @@ from uring.cli.init.atomic_writes import (
     write_folder,
 )
 from uring.cli.init.certificates import KeyPair, issue, new_authority, renewed
-from uring.inputs.files import InputError, read_pem
-from uring.inputs.toml_file import FOLDER, TomlFile
 from uring.peers.certificate_names import host_names, node_name
+from uring.utils.inputs.files import InputError, read_pem
+from uring.utils.inputs.toml_file import FOLDER, TomlFile
 
 _NODE_FOLDER = re.compile(r"node-([1-9][0-9]*)")
 _CLIENT_CA = {"client-ca": f"{FOLDER}/ca.pem"}

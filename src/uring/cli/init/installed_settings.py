@@ -9,9 +9,9 @@ import os
 from pathlib import Path
 
 from uring.cli.init.atomic_writes import keep_out_of_git, replace_file, set_options, write_files
-from uring.inputs.addresses import split_list
-from uring.inputs.files import read_pem
-from uring.inputs.toml_file import FOLDER, TomlFile
+from uring.utils.inputs.addresses import split_list
+from uring.utils.inputs.files import read_pem
+from uring.utils.inputs.toml_file import FOLDER, TomlFile
 
 _CERTIFICATE = {"cert": "client.pem", "key": "client.key"}
 

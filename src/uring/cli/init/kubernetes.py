@@ -17,7 +17,7 @@ from uring.cli.init import templates
 from uring.cli.init.addresses import DEFAULT_PORT, Address
 from uring.cli.init.atomic_writes import replace_file, write_files, write_folder
 from uring.cli.init.folders import ClusterFolder
-from uring.inputs.files import read_text
+from uring.utils.inputs.files import read_text
 
 _NODE_IDS = (1, 2, 3)
 _MANIFESTS = "kubernetes"

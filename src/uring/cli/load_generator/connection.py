@@ -9,8 +9,8 @@ from typing import Any, Literal, TypeAlias
 
 from uring.client.errors import ProtocolError
 from uring.errors import OutcomeUnknown, UringError
-from uring.runtime.base import Runtime
-from uring.runtime.network import Network, Stream
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.network import Network, Stream
 
 Kind: TypeAlias = Literal["read", "write"]
 Request: TypeAlias = tuple[Kind, Any]

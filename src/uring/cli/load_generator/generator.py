@@ -13,7 +13,7 @@ from attrs import define, field
 
 from uring.cli.load_generator.connection import Connection, Kind, Request, Sample
 from uring.errors import OutcomeUnknown, UringError
-from uring.runtime.base import Condition, Runtime
+from uring.utils.runtime.base import Condition, Runtime
 
 PAUSE_SECONDS = 0.1
 """The pause after an error, or after the loss of a connection."""

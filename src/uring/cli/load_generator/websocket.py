@@ -11,8 +11,8 @@ import msgspec
 from uring.cli.load_generator.connection import Connection, Kind, Request, Sample, SendTimes
 from uring.client.errors import ProtocolError, error_from
 from uring.client.transport.websocket_frames import NoWebSocket, WebSocket, frame
-from uring.runtime.base import Runtime
-from uring.runtime.network import Network
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.network import Network
 
 _READ, _WRITE = 1, 2
 """The ``rid`` of all reads and of all writes: each kind is answered in its order."""

@@ -15,7 +15,7 @@ from uring.cli.init.folders import ClusterFolder
 from uring.cli.local_cluster.server import NodeStopped, UringServer, default_reactor
 from uring.client import Client
 from uring.errors import UringError
-from uring.inputs.files import read_secret
+from uring.utils.inputs.files import read_secret
 
 POLL_SECONDS = 0.05
 START_SECONDS = 60.0

@@ -10,7 +10,7 @@ from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.transactions import compare, holds
 from uring.client.values import Data
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 
 class Assignment(FencedKey, Generic[Data]):

@@ -10,7 +10,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.errors import UringError
 from uring.recipes.assignments import Failure, Keys, group
-from uring.runtime.base import Cancellable, Condition
+from uring.utils.runtime.base import Cancellable, Condition
 
 RETRY_SECONDS = 1.0
 

@@ -14,7 +14,7 @@ from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import UringError
 from uring.recipes.assignments import Keys, group
 from uring.recipes.partitions import partition_number
-from uring.runtime.base import Cancellable, Condition
+from uring.utils.runtime.base import Cancellable, Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

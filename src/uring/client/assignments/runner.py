@@ -18,7 +18,7 @@ from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_M
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.client.results import Item
 from uring.recipes.assignments import Record
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 THREADS_MAX, TASKS_MAX = 2000, 50_000
 """The default ``max_items`` for blocking work and for coroutines, respectively."""

@@ -18,7 +18,7 @@ from uring.client.etcd.engine import EngineHost
 from uring.client.transport.json_text import encode
 from uring.client.transport.multiplexer import Multiplexer
 from uring.etcd_engine.reactor_adapter import await_in
-from uring.runtime.base import Cancellable, Condition
+from uring.utils.runtime.base import Cancellable, Condition
 
 UNGATHERED_MAX = 2
 """Once this many commands are in flight, further commands are batched."""

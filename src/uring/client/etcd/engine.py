@@ -19,7 +19,7 @@ from uring.etcd_engine.keepers import TTL_MS, Keepers
 from uring.etcd_engine.reactor_adapter import await_in, runtime_in
 from uring.etcd_engine.translation import Translation
 from uring.keyspace.keys import AUTH
-from uring.runtime.base import Runtime, Task
+from uring.utils.runtime.base import Runtime, Task
 
 
 class RunningEngine:

@@ -22,8 +22,8 @@ from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import WithoutMembers
 from uring.etcd_engine.reactor_adapter import await_in
 from uring.keyspace.limits import VALUE_BYTES_MAX
-from uring.runtime.base import Runtime, Task
-from uring.runtime.tls_contexts import authorities
+from uring.utils.runtime.base import Runtime, Task
+from uring.utils.runtime.tls_contexts import authorities
 
 
 def prepare(runtime: Runtime, given: Configuration) -> Callable[[], EtcdTransport]:

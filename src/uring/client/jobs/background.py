@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.lifecycle import Service
 from uring.errors import DiskFull, UringError
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

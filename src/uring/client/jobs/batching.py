@@ -17,7 +17,7 @@ from uring.client.transport.commands import Command
 from uring.client.transport.json_text import Encode, encode, encode_trusted
 from uring.client.transport.requests import Answer
 from uring.errors import DiskFull, Unavailable, UringError
-from uring.runtime.base import Condition, Future, Runtime, Task, resolve
+from uring.utils.runtime.base import Condition, Future, Runtime, Task, resolve
 
 OPERATIONS_MAX = 128
 """The maximum number of comparisons, and of operations, in a uring or etcd transaction."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from uring.client.cluster_time import TRUST_VARIABLE, read_origin, trusts_own_clock
 from uring.client.jobs.time_travel import job_time
 from uring.errors import UringError
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

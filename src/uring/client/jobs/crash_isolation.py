@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeAlias
 
 from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
-from uring.runtime.base import Cancellable, Condition, Runtime
+from uring.utils.runtime.base import Cancellable, Condition, Runtime
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-from uring.runtime.standard_log import StandardLog
+from uring.utils.runtime.standard_log import StandardLog
 
 _NICKNAMES = {
     "@hourly": "0 * * * *",

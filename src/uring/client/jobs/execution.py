@@ -30,8 +30,8 @@ from uring.recipes.retry_and_crash_rules import (
     TIMED_OUT,
     isolation_time,
 )
-from uring.runtime.base import Cancellable
-from uring.runtime.thread_pool import InThread
+from uring.utils.runtime.base import Cancellable
+from uring.utils.runtime.thread_pool import InThread
 
 GRACE_SECONDS = 0.5
 """How long a job may keep running past its time limit before it counts as stuck."""

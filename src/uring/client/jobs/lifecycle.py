@@ -11,7 +11,7 @@ from uring.client.jobs.job import STUCK_MAX, Job
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.run import Run
 from uring.client.key_calls import KeyCalls
-from uring.runtime.base import Task
+from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -13,8 +13,8 @@ from uring.client.jobs.log_filter import log_fields
 from uring.client.key_calls import KeyCalls
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import TxnResult
-from uring.runtime.base import Condition, Runtime
-from uring.runtime.thread_pool import InThread
+from uring.utils.runtime.base import Condition, Runtime
+from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from uring.client.jobs.run import RUN, Run
 from uring.client.problems import LapsingProblem
-from uring.runtime.base import Cancellable
+from uring.utils.runtime.base import Cancellable
 
 if TYPE_CHECKING:
     from uring.client.context import Context

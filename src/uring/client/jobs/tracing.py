@@ -13,7 +13,7 @@ from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
 from uring.recipes.due_times import Timetable
 from uring.recipes.retry_and_crash_rules import Outcome
-from uring.runtime.standard_log import StandardLog
+from uring.utils.runtime.standard_log import StandardLog
 
 HEADERS_CHARACTERS_MAX = 1024
 """The most that one SDK can store with a timer."""

@@ -19,7 +19,7 @@ from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value, check_value
 from uring.errors import UringError
-from uring.runtime.base import Task
+from uring.utils.runtime.base import Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -12,7 +12,7 @@ from uring.client.results import Item
 from uring.client.values import Value, key_bytes, value_bytes
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.recipes.locks import count_holders, is_lock_key, split_limit
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 NAMES_MAX, NAME_CHARACTERS = 3, 80
 

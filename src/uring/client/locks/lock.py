@@ -22,7 +22,7 @@ from uring.client.locks.semaphores import SharedPlace
 from uring.client.values import Value, check_value
 from uring.errors import OutcomeUnknown, UringError
 from uring.recipes.locks import count_holders, lock_key
-from uring.runtime.base import Condition, Task
+from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

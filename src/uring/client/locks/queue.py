@@ -35,7 +35,7 @@ from uring.recipes.locks import (
     lock_key,
     new_lease_id,
 )
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

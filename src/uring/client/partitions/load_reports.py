@@ -13,7 +13,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.partitions.load_meter import SAMPLE_SECONDS, LoadMeter
 from uring.client.transactions import put_op
 from uring.errors import UringError
-from uring.runtime.base import Cancellable, Runtime
+from uring.utils.runtime.base import Cancellable, Runtime
 
 DELAY_SECONDS = 1.0
 """How long to wait before storing a report.  The delay batches changes, and lets the work on new

@@ -12,7 +12,7 @@ from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound, Unavailable
 from uring.recipes.partitions import Keys, partition_number
-from uring.runtime.base import Condition, Task
+from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

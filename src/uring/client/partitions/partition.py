@@ -16,7 +16,7 @@ from uring.client.key_calls import KeyCalls
 from uring.client.partitions.load_meter import LoadMeter
 from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.transactions import put_op
-from uring.runtime.base import Condition, Runtime
+from uring.utils.runtime.base import Condition, Runtime
 
 T = TypeVar("T")
 LOAD_MAX = 1e100

@@ -24,7 +24,7 @@ from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
 from uring.errors import NotFound, UringError
 from uring.recipes.partitions import COUNT_MAX, Keys, partition_number
-from uring.runtime.base import Cancellable, Condition, Runtime, Task
+from uring.utils.runtime.base import Cancellable, Condition, Runtime, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

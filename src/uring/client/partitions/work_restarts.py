@@ -9,7 +9,7 @@ from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
 """The initial and maximum delay before work is restarted.  The delay doubles with each failure."""

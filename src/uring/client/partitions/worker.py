@@ -23,7 +23,7 @@ from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.errors import NotFound, UringError
 from uring.recipes.partitions import Keys
-from uring.runtime.base import Cancellable, Condition, Runtime
+from uring.utils.runtime.base import Cancellable, Condition, Runtime
 
 if TYPE_CHECKING:
     from uring.client.context import Context

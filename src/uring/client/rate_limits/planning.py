@@ -10,7 +10,7 @@ from attrs import define
 
 from uring.client.rate_limits.storage import Now
 from uring.recipes.rate_limits import ROUNDING_SECONDS, Call, State
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 BACKDATE_SECONDS_MAX = 0.1
 """When a write is retried after a conflict, its slots may be backdated by this many seconds."""

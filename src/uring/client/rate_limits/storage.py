@@ -19,7 +19,7 @@ from uring.client.transport.commands import Command
 from uring.client.values import Value, from_json
 from uring.errors import Conflict
 from uring.recipes.rate_limits import PREFIX, State
-from uring.runtime.base import Future, resolve
+from uring.utils.runtime.base import Future, resolve
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -25,7 +25,7 @@ from twisted.python.failure import Failure
 
 from uring.client.transport.json_text import json_or_text
 from uring.errors import Unavailable
-from uring.runtime.twisted_hostnames import HostEndpoint
+from uring.utils.runtime.twisted_hostnames import HostEndpoint
 
 CHUNK_BYTES_MAX = 1024 * 1024
 FRAME_BYTES_MAX = CHUNK_BYTES_MAX * 4 // 3 + 1024

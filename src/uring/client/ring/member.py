@@ -20,7 +20,7 @@ from uring.client.tls import Trust
 from uring.client.twisted import Client
 from uring.client.websocket_session import WebSocketSession
 from uring.errors import BadRequest, NotFound, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.runtime.twisted import monotonic_clock
+from uring.utils.runtime.twisted import monotonic_clock
 
 _PAGE = 1000
 _RETRY_SECONDS = 0.2

@@ -39,7 +39,7 @@ from uring.client.sync.generated import Settings as Settings
 from uring.client.sync.generated import TimerRun as TimerRun
 from uring.client.sync.generated import Timers as Timers
 from uring.client.sync.generated import Watch as Watch
-from uring.runtime.threaded import ThreadedRuntime
+from uring.utils.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
     from uring.client import AssignmentInfo as AssignmentInfo

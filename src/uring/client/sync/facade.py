@@ -7,9 +7,9 @@ from inspect import CORO_CREATED, getcoroutinestate
 from typing import Any, ClassVar, TypeAlias
 from weakref import WeakValueDictionary
 
-from uring.runtime import sigterm
-from uring.runtime.selector_loop import SelectorLoop
-from uring.runtime.threaded import process_loop, run, start
+from uring.utils.runtime import sigterm
+from uring.utils.runtime.selector_loop import SelectorLoop
+from uring.utils.runtime.threaded import process_loop, run, start
 
 JobResult: TypeAlias = object
 """The return type of a blocking job, whose result is ignored.

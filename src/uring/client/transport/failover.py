@@ -20,10 +20,10 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.runtime import endpoints as addresses
-from uring.runtime.base import Runtime
-from uring.runtime.errors import most_informative, none_reachable
-from uring.runtime.happy_eyeballs import DELAY_SECONDS
+from uring.utils.runtime import endpoints as addresses
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.errors import most_informative, none_reachable
+from uring.utils.runtime.happy_eyeballs import DELAY_SECONDS
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.5
 """The first and longest delay between rounds of trying all nodes.  It doubles each round."""

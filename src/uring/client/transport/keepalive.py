@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from uring.runtime.base import Cancellable, Runtime
-from uring.runtime.step_timer import StepTimer
+from uring.utils.runtime.base import Cancellable, Runtime
+from uring.utils.runtime.step_timer import StepTimer
 
 LATE_SECONDS = 0.4
 """How long a connection with a pending call may be silent before it is pinged."""

@@ -9,8 +9,8 @@ from typing import Any, Protocol
 
 from uring.client.transport.commands import Command
 from uring.client.transport.requests import Answer, Feed
-from uring.runtime.base import Cancellable, Future, Runtime, resolve
-from uring.runtime.network import READ_SECONDS
+from uring.utils.runtime.base import Cancellable, Future, Runtime, resolve
+from uring.utils.runtime.network import READ_SECONDS
 
 
 class Channel(Protocol):

@@ -11,10 +11,10 @@ from uring.client.transport.rest import RestConnections
 from uring.client.transport.websocket_connection import STAMPED, UNSTAMPED, Connection
 from uring.client.transport.websocket_frames import NoWebSocket
 from uring.errors import TooManyFailures, Unauthorized, Unavailable, UringError
-from uring.runtime.base import Runtime
-from uring.runtime.errors import most_informative, unreachable
-from uring.runtime.happy_eyeballs import hedge, race
-from uring.runtime.network import CONNECT_SECONDS, Network, Route
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.errors import most_informative, unreachable
+from uring.utils.runtime.happy_eyeballs import hedge, race
+from uring.utils.runtime.network import CONNECT_SECONDS, Network, Route
 
 _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
 """Answers of a node to the handshake that it would give to any request."""

@@ -21,10 +21,10 @@ from uring.client.transport.rest_operations import Operation
 from uring.client.transport.websocket_connection import STAMPED, Connection
 from uring.client.transport.websocket_frames import WebSocket
 from uring.errors import NotSupported, Unavailable, UringError
-from uring.runtime.base import Runtime, Task
-from uring.runtime.errors import most_informative
-from uring.runtime.happy_eyeballs import race
-from uring.runtime.network import Http, Network
+from uring.utils.runtime.base import Runtime, Task
+from uring.utils.runtime.errors import most_informative
+from uring.utils.runtime.happy_eyeballs import race
+from uring.utils.runtime.network import Http, Network
 
 COMMAND_BYTES_MAX = 2 * 2**20 - 64
 """The largest command sent over the WebSocket.  Nodes before 0.3.0 disconnect on larger ones."""

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 from uring.client.transport.keepalive import LATE_SECONDS, QUIET_SECONDS, Liveness
 from uring.client.transport.requests import Answer, Request
 from uring.errors import Unavailable
-from uring.runtime.base import Cancellable, Runtime, Task
-from uring.runtime.network import CONNECT_SECONDS, Http, NoResponse, Route
+from uring.utils.runtime.base import Cancellable, Runtime, Task
+from uring.utils.runtime.network import CONNECT_SECONDS, Http, NoResponse, Route
 
 if TYPE_CHECKING:
-    from uring.runtime.http import HttpClient
+    from uring.utils.runtime.http import HttpClient
 
 Write = Callable[[bytes], object]
 PING = Request("GET", "/livez")
@@ -122,7 +122,7 @@ class RestConnections:
 
     def _client(self) -> HttpClient:
         if self._http is None:
-            from uring.runtime.http import HttpClient  # most programs never need it
+            from uring.utils.runtime.http import HttpClient  # most programs never need it
 
             self._http = HttpClient(self._runtime, self._route, self.liveness.heard)
         return self._http

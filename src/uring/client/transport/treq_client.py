@@ -11,14 +11,14 @@ from service_identity import VerificationError
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import ConnectError, DNSLookupError
 
-from uring.runtime.endpoints import SECURE
-from uring.runtime.errors import TlsFailed, refuses_certificate, tls_failed, unreachable
-from uring.runtime.network import NoResponse, Response
-from uring.runtime.twisted_network import cancellable
+from uring.utils.runtime.endpoints import SECURE
+from uring.utils.runtime.errors import TlsFailed, refuses_certificate, tls_failed, unreachable
+from uring.utils.runtime.network import NoResponse, Response
+from uring.utils.runtime.twisted_network import cancellable
 
 
 class TreqClient:
-    """Adapts a treq client to the :class:`uring.runtime.network.Http` interface."""
+    """Adapts a treq client to the :class:`uring.utils.runtime.network.Http` interface."""
 
     def __init__(self, reactor: Any, http: Any) -> None:
         self._reactor, self._http = reactor, http

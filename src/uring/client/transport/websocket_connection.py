@@ -9,7 +9,7 @@ from uring.client.transport.json_text import decode, encode
 from uring.client.transport.keepalive import LATE_SECONDS, QUIET_SECONDS, Liveness
 from uring.client.transport.multiplexer import Multiplexer
 from uring.client.transport.websocket_frames import WebSocket
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 STAMPED, UNSTAMPED = "uring.3", "uring.2"
 """The WebSocket subprotocols for a shared connection.  Only nodes that speak the first one support

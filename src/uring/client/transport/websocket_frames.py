@@ -15,10 +15,10 @@ from typing import Any
 
 from uring.client.transport.requests import Answer
 from uring.errors import Unavailable, UringError
-from uring.runtime.base import Cancellable, Condition, Runtime
-from uring.runtime.endpoints import SECURE
-from uring.runtime.errors import standard_tls_failure
-from uring.runtime.network import CONNECT_SECONDS, Route, Stream
+from uring.utils.runtime.base import Cancellable, Condition, Runtime
+from uring.utils.runtime.endpoints import SECURE
+from uring.utils.runtime.errors import standard_tls_failure
+from uring.utils.runtime.network import CONNECT_SECONDS, Route, Stream
 
 try:  # hashlib would load OpenSSL's digests, which adds a tenth to the import of the client
     from _sha1 import sha1  # type: ignore[import-not-found]

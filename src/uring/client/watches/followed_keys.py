@@ -9,7 +9,7 @@ from uring.client.errors import RETRY_SECONDS
 from uring.client.results import Item
 from uring.client.watches.watch import Change, watch
 from uring.errors import UringError
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

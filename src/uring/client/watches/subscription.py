@@ -8,7 +8,7 @@ from typing import Generic, Self, TypeVar
 from attrs import define, field
 
 from uring.errors import Overloaded
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 EVENTS_WAITING_MAX = 10_000
 """How many unread events a subscription buffers before it fails with Overloaded."""

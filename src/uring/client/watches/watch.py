@@ -15,7 +15,7 @@ from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
-from uring.runtime.base import Condition, Task
+from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -81,7 +81,7 @@ class EtcdLease:
 
 
 def _read(file: str) -> bytes:
-    """Return a password as :func:`uring.inputs.files.read_secret` does."""
+    """Return a password as :func:`uring.utils.inputs.files.read_secret` does."""
     with open(file, "rb") as opened:
         data = opened.read()
     encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"

@@ -18,8 +18,8 @@ from attrs import define, field
 from uring.client.transport.requests import authorization
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
-from uring.runtime.base import Runtime
-from uring.runtime.monkey_patching import has_gevent_without_threads
+from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.monkey_patching import has_gevent_without_threads
 
 
 @define(eq=False)

@@ -76,7 +76,7 @@ _PASSED_ON = {
 
 
 def seconds() -> float:
-    """Return the monotonic time, from the same clock as :func:`uring.runtime.base.monotonic`."""
+    """Return the monotonic time, from the same clock as :func:`uring.utils.runtime.base.monotonic`."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
@@ -357,7 +357,7 @@ def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
 @cache
 def _tls_contexts(ca: str | None, certificate: Any) -> Any:
     _find_package()
-    from uring.runtime.tls_contexts import renewable_context
+    from uring.utils.runtime.tls_contexts import renewable_context
 
     return renewable_context(ca, certificate)
 

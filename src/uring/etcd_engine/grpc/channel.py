@@ -15,9 +15,9 @@ from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method, R
 from uring.etcd_protocol import messages as m
 from uring.etcd_protocol.encoding import DecodingError, Message, decode, encode
-from uring.runtime.base import Runtime, Task, resolve
-from uring.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
-from uring.runtime.network import Network
+from uring.utils.runtime.base import Runtime, Task, resolve
+from uring.utils.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
+from uring.utils.runtime.network import Network
 
 TIMEOUT_SECONDS, ATTEMPT_SECONDS = 5.0, 2.0
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.4

@@ -13,12 +13,12 @@ import hpack
 from uring.etcd_engine.grpc.errors import CallFailed, Kind
 from uring.etcd_protocol import http2_frames as h2
 from uring.etcd_protocol.http2_frames import NUMBER, frame
-from uring.runtime.base import Cancellable, Condition, Runtime
-from uring.runtime.endpoints import SECURE, host_and_port
-from uring.runtime.errors import TlsFailed, Unreachable, standard_tls_failure
-from uring.runtime.network import Network, Receiver, Stream
-from uring.runtime.tls_contexts import renewable_context
-from uring.runtime.tls_stream import TlsStream
+from uring.utils.runtime.base import Cancellable, Condition, Runtime
+from uring.utils.runtime.endpoints import SECURE, host_and_port
+from uring.utils.runtime.errors import TlsFailed, Unreachable, standard_tls_failure
+from uring.utils.runtime.network import Network, Receiver, Stream
+from uring.utils.runtime.tls_contexts import renewable_context
+from uring.utils.runtime.tls_stream import TlsStream
 
 CHECK_SECONDS = 0.1
 """The interval in which deadlines are checked: a timer for each call would take too long."""
@@ -113,7 +113,7 @@ class Call:
 
 
 class Connection:
-    """A :class:`uring.runtime.network.Receiver`."""
+    """A :class:`uring.utils.runtime.network.Receiver`."""
 
     _stream: Stream
 

@@ -18,7 +18,7 @@ from uring.integrations.celery.django_project import close_old_connections, warn
 from uring.integrations.celery.entry_problems import EntryProblems
 from uring.integrations.celery.scheduler_thread import Ticker
 from uring.integrations.celery.sender import Sender
-from uring.runtime.threaded import process_loop, run
+from uring.utils.runtime.threaded import process_loop, run
 
 log = logging.getLogger("celery.beat")
 

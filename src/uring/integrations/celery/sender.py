@@ -20,7 +20,7 @@ from uring.integrations.celery.entries import from_ms, last_run_ms, to_ms
 from uring.integrations.celery.entry_problems import EntryProblems
 from uring.recipes.due_times import TIME_MAX, Timetable
 from uring.recipes.schedules.state import Attempt, State
-from uring.runtime.threaded import run
+from uring.utils.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)
 """How often beat checks its local copy of the schedules.  Beat has to poll, because a watch cannot

@@ -11,8 +11,8 @@ from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
 
 from uring.client.argument_checks import check_timeout
-from uring.runtime.base import Holder
-from uring.runtime.threaded import ThreadedRuntime
+from uring.utils.runtime.base import Holder
+from uring.utils.runtime.threaded import ThreadedRuntime
 
 T = TypeVar("T")
 

@@ -11,7 +11,7 @@ from uring.client.sync import Settings
 from uring.client.sync.facade import present
 from uring.integrations.django.configuration import name_prefix
 from uring.integrations.django.lazy_client import context
-from uring.runtime.base import Task
+from uring.utils.runtime.base import Task
 
 
 class _Core(core.Settings[Any]):

@@ -15,7 +15,7 @@ from uring.client.locks.errors import LockTimeout
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import Fences, Holder, require_held
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
-from uring.runtime.base import monotonic
+from uring.utils.runtime.base import monotonic
 
 L = TypeVar("L", bound=Holder)
 ROW_SECONDS, ROW_SECONDS_MAX = 0.25, 2.0

@@ -13,7 +13,7 @@ from urllib.parse import quote_from_bytes, unquote
 
 from uring.client.values import key_bytes
 from uring.integrations.sql.bounded_calls import BoundedCalls
-from uring.runtime.threaded import run
+from uring.utils.runtime.threaded import run
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -12,7 +12,7 @@ from uring.client.argument_checks import check_number
 from uring.client.jobs.backoff import Backoff
 from uring.client.jobs.retry_options import Options
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX, Limits
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 if TYPE_CHECKING:
     import uring.client.sync

@@ -14,7 +14,6 @@ from typing import TypeVar
 
 from attrs import frozen
 
-from uring.batching import batched
 from uring.client import endpoint_override
 from uring.client.argument_checks import check_text
 from uring.client.jobs.time_arguments import now_ms
@@ -36,6 +35,7 @@ from uring.integrations.sql.outbox_table import (
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import Access
 from uring.integrations.sql.timer_cancellation import running_timer
+from uring.utils.batching import batched
 
 T = TypeVar("T")
 ANSWER_SECONDS = 0.3

@@ -23,7 +23,7 @@ from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_table import CLAIM_SECONDS, OutboxTable
 from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sql.table_access import Access
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 T = TypeVar("T")
 SWEEP_SECONDS = 1.0

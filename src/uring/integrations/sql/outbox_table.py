@@ -13,7 +13,6 @@ from typing import Any, NamedTuple
 
 from attrs import frozen
 
-from uring.batching import batched
 from uring.client.jobs.timers.changes import TimerChange
 from uring.integrations.sql.backend import (
     Backend,
@@ -36,6 +35,7 @@ from uring.integrations.sql.table_access import (
     outbox_access,
     use_shared_table,
 )
+from uring.utils.batching import batched
 
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3

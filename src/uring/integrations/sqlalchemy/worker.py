@@ -11,7 +11,7 @@ from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.database_errors import is_outage
 from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import Jobs
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 
 class Worker:

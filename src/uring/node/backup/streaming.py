@@ -11,13 +11,13 @@ import msgspec
 from attrs import Factory, define, field
 from twisted.python.failure import Failure
 
-from uring.batching import batched
 from uring.engine.callbacks import call_back
 from uring.errors import Unavailable, UringError
 from uring.keyspace.history import ALL_RECORDS
 from uring.node.backup.backup_file import MAGIC, Manifest, Summary, block, padded
 from uring.node.context import Context
 from uring.store.snapshots import SnapshotReader
+from uring.utils.batching import batched
 
 CHUNK_BYTES = 256 * 1024
 PIECE_BYTES = 1 << 20

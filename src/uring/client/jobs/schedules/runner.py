@@ -38,8 +38,8 @@ from uring.recipes.schedules.state import (
     encode,
     run_id,
 )
-from uring.runtime.base import Condition
-from uring.runtime.thread_pool import ReusedThreads
+from uring.utils.runtime.base import Condition
+from uring.utils.runtime.thread_pool import ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -32,7 +32,7 @@ from uring.errors import UringError
 from uring.recipes.due_times import TIME_MAX
 from uring.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.recipes.timers import Entry
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

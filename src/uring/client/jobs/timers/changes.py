@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 from attrs import define, evolve, field, frozen
 from msgspec.structs import replace
 
-from uring.batching import batched
 from uring.client.context import process_name
 from uring.client.errors import InvalidValue
 from uring.client.jobs.batching import CHARACTERS_MAX
@@ -23,7 +22,8 @@ from uring.client.transport.json_text import encode_trusted
 from uring.errors import DiskFull, UringError
 from uring.recipes.timer_history import add_cancellation, keep_of
 from uring.recipes.timers import ClaimInfo, Keys, Record
-from uring.runtime.base import Task
+from uring.utils.batching import batched
+from uring.utils.runtime.base import Task
 
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""

@@ -18,7 +18,7 @@ from uring.errors import UringError
 from uring.recipes.due_times import is_known_zone
 from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.recipes.timers import Entry, Keys
-from uring.runtime.base import Condition, Runtime
+from uring.utils.runtime.base import Condition, Runtime
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from attrs import define, field
 
-from uring.batching import batched
 from uring.client.errors import RETRY_SECONDS
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.limit_lookup import LimitLookup, LookupFailed
@@ -27,7 +26,8 @@ from uring.client.rate_limits.planning import Slot
 from uring.client.rate_limits.queue import LATE_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit, RateLimited
 from uring.errors import DiskFull, UringError
-from uring.runtime.base import Condition, Task
+from uring.utils.batching import batched
+from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:
     from uring.client.context import Context

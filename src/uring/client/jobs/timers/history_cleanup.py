@@ -16,7 +16,7 @@ from uring.client.transport.rest_operations import Operation
 from uring.errors import NotFound
 from uring.recipes.timer_history import NAMES_MAX, History
 from uring.recipes.timers import Keys
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -9,7 +9,7 @@ from uring.client.jobs.timers.state import WorkerState
 from uring.client.lease_renewal import HeldLease
 from uring.client.transactions import compare, put_op
 from uring.recipes.timers import ClaimInfo
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 
 async def mark_claim(

@@ -11,7 +11,7 @@ from uring.client.jobs.error_text import describe_error
 from uring.client.jobs.timers.limits import check_rate_limit
 from uring.client.problems import LapsingProblem, Problem
 from uring.client.rate_limits.rate_limit import RateLimit
-from uring.runtime.thread_pool import InThread
+from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context

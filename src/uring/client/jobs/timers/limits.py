@@ -10,7 +10,7 @@ from attrs import frozen
 from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidType
 from uring.client.rate_limits.rate_limit import RateLimit
-from uring.runtime.base import Runtime
+from uring.utils.runtime.base import Runtime
 
 CONCURRENCY_MAX = 1000
 PER_KEY_MAX = 100_000

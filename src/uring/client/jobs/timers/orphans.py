@@ -15,7 +15,7 @@ from uring.client.transactions import compare, delete_op
 from uring.recipes.keyed_timers import SlotInfo
 from uring.recipes.retry_and_crash_rules import GIVEN_UP
 from uring.recipes.timers import ClaimInfo, Record
-from uring.runtime.base import Condition
+from uring.utils.runtime.base import Condition
 
 
 class OrphanRecovery:

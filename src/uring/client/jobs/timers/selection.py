@@ -17,7 +17,7 @@ from uring.client.jobs.timers.limit_lookup import LimitLookup
 from uring.client.jobs.timers.limits import Limits
 from uring.client.results import Item
 from uring.recipes.timers import Keys
-from uring.runtime.thread_pool import InThread
+from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context

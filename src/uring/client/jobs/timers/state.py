@@ -14,7 +14,7 @@ from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.recipes.timers import Keys
-from uring.runtime.thread_pool import ReusedThreads
+from uring.utils.runtime.thread_pool import ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -35,8 +35,8 @@ from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.recipes.timer_history import keep_of
 from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
-from uring.runtime.base import Condition
-from uring.runtime.thread_pool import ReusedThreads
+from uring.utils.runtime.base import Condition
+from uring.utils.runtime.thread_pool import ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context

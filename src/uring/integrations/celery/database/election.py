@@ -20,7 +20,7 @@ from uring.integrations.celery.configuration import Configuration
 from uring.integrations.celery.entry_problems import subject
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.recipes.celery_names import ACTIVE_BEAT, ELECTION
-from uring.runtime.threaded import process_loop, run
+from uring.utils.runtime.threaded import process_loop, run
 
 HEARTBEAT_SECONDS = 5
 CHECK_SECONDS = 0.5

@@ -1,0 +1,75 @@
+"""Files in TOML, with the lines of their keys for error messages."""
+
+from __future__ import annotations
+
+import os
+import re
+import tomllib
+from typing import Any
+
+from uring.utils.inputs.files import InputError, PathName, expand, place_after, read_text
+
+TOML_BYTES_MAX = 1 << 20
+FOLDER = "${config_dir}"
+"""At the beginning of a path, this is the folder of the file, which can therefore be moved."""
+_PLACE = re.compile(r"(?s)(.*) \(at (?:line (\d+), column (\d+)|end of document)\)")
+_HINTS = (
+    (re.compile("[\u2018\u2019\u201c-\u201e]"), 'use straight quotes, such as "text"'),
+    (re.compile("\u00a0"), "replace the no-break space with a space"),
+    (re.compile(r'"[^"]*\\'), "put a string with backslashes in single quotes"),
+    (re.compile(r"""^\s*[\w-]+\s*=\s*[^\s"'\[{#][^"']*$"""), 'put strings in quotes, such as "1h"'),
+    (re.compile(r"^\s*[\w-]+\s*:"), "write NAME = VALUE"),
+)
+"""Usual mistakes in a line that cannot be parsed."""
+
+
+class TomlFile:
+    """The content of a file.  Fractions are kept as they are written.  Raises InputError."""
+
+    def __init__(self, path: PathName) -> None:
+        self.name = os.fspath(path)
+        text = read_text(path, limit=TOML_BYTES_MAX)
+        self._lines = text.split("\n")
+        try:
+            self.content: dict[str, Any] = tomllib.loads(text, parse_float=str)
+            str(self.content)  # fails for a number of thousands of digits, as messages would
+        except tomllib.TOMLDecodeError as problem:
+            raise self._syntax_error(str(problem), text) from None
+        except RecursionError:
+            line = max(range(len(self._lines)), key=self._brackets) + 1
+            raise InputError(self.name, "lists or tables are nested too deeply", line) from None
+        except ValueError:
+            line = self._find(r".*[0-9A-Fa-f_]{1000}")
+            raise InputError(self.name, "a number has too many digits", line) from None
+        folder = os.path.dirname(os.path.abspath(expand(path)))
+        for key, value in self.content.items():
+            if isinstance(value, str) and value.partition("/")[0] == FOLDER:
+                self.content[key] = folder + value.removeprefix(FOLDER)
+
+    def line_of(self, key: str) -> int:
+        """Return the first line that sets ``key``, or begins a table of this name; 0 if none."""
+        name = rf"""["']?{re.escape(key)}["']?\s*"""
+        return self._find(rf"\s*\[*\s*{name}[=.\]]") or self._find(rf"[^#]*[{{,.]\s*{name}=")
+
+    def error(self, key: str, cause: str) -> InputError:
+        """Return an error in the line of ``key``."""
+        return InputError(self.name, cause, self.line_of(key))
+
+    def _find(self, pattern: str) -> int:
+        matches = re.compile(pattern).match
+        return next((number for number, line in enumerate(self._lines, 1) if matches(line)), 0)
+
+    def _brackets(self, index: int) -> int:
+        return sum(map(self._lines[index].count, "[{."))
+
+    def _syntax_error(self, message: str, text: str) -> InputError:
+        found = _PLACE.fullmatch(message)
+        if found is None:
+            return InputError(self.name, f"not valid TOML: {message}")
+        line, column = (int(found[2]), int(found[3])) if found[2] else place_after(text.rstrip())
+        cause = found[1][:1].lower() + found[1][1:100]
+        if cause == "cannot overwrite a value":
+            return InputError(self.name, "this key is set twice; remove one of the lines", line)
+        start = self._lines[line - 1][:1000]
+        hint = next((f"; {hint}" for mistake, hint in _HINTS if mistake.search(start)), "")
+        return InputError(self.name, f"not valid TOML: {cause}{hint}", line, column)

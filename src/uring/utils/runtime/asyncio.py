@@ -1,0 +1,182 @@
+"""The runtime in asyncio, which uses whichever loop is running."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+import threading
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from functools import partial
+from typing import Any
+
+from uring.utils.runtime import sigterm
+from uring.utils.runtime.base import Cancellable, Ended, Future, Runtime
+from uring.utils.runtime.monkey_patching import is_time_frozen
+from uring.utils.runtime.network import Receiver, Stream
+from uring.utils.runtime.socket_network import SocketNetwork
+from uring.utils.runtime.standard_log import StandardLog
+
+READ_BYTES = 1 << 16
+
+_tasks: set[asyncio.Future[Any]] = set()
+"""A loop has only weak references to its tasks."""
+
+
+class _Protocol(asyncio.BufferedProtocol):
+    """A plain protocol would get 256 KiB for each read, which costs three more system calls."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        self._receiver = receiver
+        self._buffer = memoryview(bytearray(READ_BYTES))
+        self.connection_lost = receiver.connection_lost  # type: ignore[method-assign,assignment]
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._buffer
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._receiver.data_received(self._buffer[:nbytes].tobytes())
+
+
+class _Stream:
+    """Drops data after the end of the connection, at which uvloop's transport would raise."""
+
+    def __init__(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+
+    def write(self, data: bytes) -> None:
+        if not self._transport.is_closing():
+            self._transport.write(data)
+
+    def close(self) -> None:
+        self._transport.close()
+
+    def abort(self) -> None:
+        self._transport.abort()
+
+
+class _AsyncioNetwork(SocketNetwork):
+    async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
+        loop = asyncio.get_running_loop()
+        transport, _ = await loop.create_connection(partial(_Protocol, receiver), sock=sock)
+        return _Stream(transport)
+
+
+class _RealTimer:
+    """A timer in a thread: leases expire in real time, also while a test has frozen the clock."""
+
+    def __init__(self, seconds: float, function: Callable[[], object]) -> None:
+        self._function = function
+        fire = partial(_call_in, asyncio.get_running_loop(), lambda: self._function())
+        self._thread = threading.Timer(min(seconds, threading.TIMEOUT_MAX), fire)
+        self._thread.daemon = True
+        self._thread.start()
+
+    def cancel(self) -> None:
+        self._function = lambda: None
+        self._thread.cancel()
+
+
+class AsyncioRuntime(Runtime):
+    Cancelled = asyncio.CancelledError
+    log = StandardLog()
+
+    def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable:
+        if is_time_frozen():
+            return _RealTimer(seconds, function)
+        return asyncio.get_running_loop().call_later(seconds, function)
+
+    def call_soon(self, function: Callable[[], object]) -> None:
+        asyncio.get_running_loop().call_soon(function)
+
+    def threadsafe(self) -> Callable[[Callable[[], object]], None]:
+        return partial(_call_in, asyncio.get_running_loop())
+
+    def future(self) -> Future[Any]:
+        return asyncio.get_running_loop().create_future()
+
+    def drive(self, work: Awaitable[Any], ended: Ended) -> Callable[[], object]:
+        def done(task: asyncio.Future[Any]) -> None:
+            _tasks.discard(task)
+            try:
+                result = task.result()
+            except BaseException as error:
+                ended(None, error)
+            else:
+                ended(result, None)
+
+        task = asyncio.ensure_future(work)
+        _tasks.add(task)
+        task.add_done_callback(done)
+        return task.cancel
+
+    def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
+        loop = asyncio.get_running_loop()
+        loop.add_reader(descriptor, read)
+        return partial(loop.remove_reader, descriptor)
+
+    def network(self, ca: str | None, certificate: tuple[str, str] | None = None) -> SocketNetwork:
+        return _AsyncioNetwork(self, ca, certificate)
+
+    def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
+        return sigterm.handled(partial(self.threadsafe(), stop))
+
+    def current_loop(self) -> Hashable:
+        return asyncio._get_running_loop()  # documented, and None instead of an error
+
+    def has_ended(self, loop: Any) -> bool:
+        return loop is not None and loop.is_closed()
+
+    def run_in(self, loop: Any, work: Callable[[], Awaitable[None]]) -> None:
+        if loop is not None:
+            _call_in(loop, lambda: self.spawn(work()))
+
+    def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
+        """``asyncio.run`` closes asynchronous generators after all tasks have ended."""
+
+        async def lasting() -> AsyncIterator[None]:
+            try:
+                yield
+            finally:
+                await close()
+
+        if self.current_loop() is None:
+            return None
+        generator: Any = lasting()
+        with suppress(StopIteration):
+            generator.asend(None).send(None)
+        return generator
+
+    def shielded(self) -> AbstractContextManager[Any]:
+        """A cancel scope of anyio would cancel the task in each iteration of the loop."""
+        anyio = sys.modules.get("anyio")
+        return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
+
+    def is_cancelling(self) -> bool:
+        task = asyncio.current_task()
+        return task is not None and task.cancelling() > 0
+
+    def interrupt_on(self, loss: Any) -> Callable[[], bool]:
+        """The task is cancelled as by ``asyncio.timeout``."""
+        task: Any = asyncio.current_task()
+        others, is_armed, has_fired = task.cancelling(), True, False
+
+        def interrupt(loss: asyncio.Future[Any]) -> None:
+            nonlocal has_fired
+            if is_armed and not loss.cancelled():
+                has_fired = task.cancel()
+
+        def end() -> bool:
+            nonlocal is_armed
+            is_armed = False
+            loss.remove_done_callback(interrupt)
+            return has_fired and task.uncancel() <= others
+
+        loss.add_done_callback(interrupt)
+        return end
+
+
+def _call_in(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> None:
+    with suppress(RuntimeError):  # the loop is closed
+        loop.call_soon_threadsafe(function)

@@ -1,0 +1,384 @@
+"""The event loop of the blocking client.
+
+A background thread waits for sockets and timers.  Callers do not hand their work over to it: they
+take the loop's mutex, and run the client until it has sent their request.  This saves one switch
+between threads for each call.  Calls that must survive a signal are the exception.
+
+asyncio's loop cannot be used for this, nor under gevent, where all greenlets would see it as their
+running loop.  Locks, threads and selectors are looked up when they are used, because gevent may
+replace them after this module was imported.
+
+When the interpreter shuts down, there may be no background thread.  Callers then run the loop
+themselves while they wait.
+"""
+
+from __future__ import annotations
+
+import heapq
+import itertools
+import math
+import os
+import selectors
+import socket
+import sys
+import threading
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from selectors import EVENT_READ, EVENT_WRITE
+from typing import Any, TypeVar
+
+from uring.utils.runtime.base import Log, monotonic
+from uring.utils.runtime.monkey_patching import has_gevent_without_threads, new_selector
+from uring.utils.runtime.network import Receiver
+
+T = TypeVar("T")
+
+IDLE_SECONDS = 1.0
+"""The thread ends after this time without sockets and timers."""
+EXIT_SECONDS = 3.0
+"""The time that all finalizers together may wait for the client at the end of the interpreter."""
+_POLL_SECONDS = 0.002
+_SIGNAL_SECONDS = 1.0
+_CANCELLED_MAX = 1000
+_READ_BYTES = 1 << 16
+_WRITE_BYTES = 1 << 18
+
+
+class Timer:
+    __slots__ = ("_loop", "function")
+
+    def __init__(self, loop: SelectorLoop, function: Callable[[], object]) -> None:
+        self._loop = loop
+        self.function: Callable[[], object] | None = function
+
+    def cancel(self) -> None:
+        if self.function is not None:
+            self.function = None
+            self._loop._forget_timer()
+
+
+class SelectorLoop:
+    """Other threads use it only through :meth:`call` and :meth:`call_from_thread`."""
+
+    def __init__(self, log: Log) -> None:
+        self.pid = os.getpid()
+        self._is_busy = False
+        """Whether the thread that has the mutex is within :meth:`call`."""
+        self._log = log
+        self._mutex = threading.RLock()
+        self._ready: deque[Callable[[], object]] = deque()
+        self._timers: list[tuple[float, int, Timer]] = []
+        self._numbers = itertools.count()
+        self._cancelled = 0
+        self._selector = new_selector()
+        self._sockets: set[socket.socket] = set()
+        self._alarm, self._bell = socket.socketpair()
+        self._alarm.setblocking(False)
+        self._bell.setblocking(False)
+        self._selector.register(self._alarm, selectors.EVENT_READ, self._woken)
+        self._blocks_greenlets = has_gevent_without_threads()
+        """Whether waiting for a lock would stop the other greenlets of the thread."""
+        self._own_threads: set[int] = set()
+        """The background thread; there can be two for a moment."""
+        self._starting: set[threading.Thread] = set()
+        """The threads that have not begun their work.  Their starter may have the mutex."""
+        self._is_running = False
+        self._lacks_thread = False
+        self._gives_up_at = math.inf
+        self._wakes_at = 0.0
+        """The end of the thread's present wait; 0 if it does not wait."""
+        self.is_abandoned = False
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Call ``function`` with the mutex, and then the callbacks that have become ready.
+
+        As a context manager, this would keep the mutex if a signal handler raised an exception at
+        the beginning of ``__exit__``.
+        """
+        if self._is_starting():
+            return function()  # a finalizer; the thread that has the mutex waits for this one
+        self._take_over_at_exit()
+        with self._mutex:
+            if self._is_busy:
+                return function()
+            try:
+                self._is_busy = True
+                try:
+                    return function()
+                finally:
+                    self._run_ready()
+            finally:
+                self._is_busy = False
+                if self._ready:  # a signal has interrupted the caller
+                    self._ring()
+
+    def _run_ready(self) -> None:
+        while self._ready and not self.is_abandoned:
+            try:
+                self._ready.popleft()()
+            except Exception:
+                self._log.failure("a client callback failed")
+
+    def is_caller(self) -> bool:
+        """Tell whether the present thread must not wait, because the loop needs it.
+
+        This concerns callbacks, and the finalizers and signal handlers that interrupt the loop.
+        """
+        self._take_over_at_exit()
+        if threading.get_ident() in self._own_threads or self._is_starting():
+            return True
+        with self._mutex:
+            return self._is_busy
+
+    def _is_starting(self) -> bool:
+        return bool(self._starting) and any(
+            each.ident == threading.get_ident() for each in self._starting.copy()
+        )
+
+    def _take_over_at_exit(self) -> None:
+        """Continue without the other threads, which the interpreter stops wherever they are.
+
+        If one of them was within :meth:`call`, the loop stays busy, and nobody waits for it.
+        """
+        if sys.is_finalizing() and self._gives_up_at == math.inf:
+            self._gives_up_at = monotonic() + EXIT_SECONDS
+            self._mutex, self._own_threads = threading.RLock(), set()
+            self._is_running, self._lacks_thread = False, True
+
+    def wait(self, ended: threading.Lock, timeout: float = math.inf) -> None:
+        """Wait until a callback releases ``ended``, or for ``timeout`` seconds.
+
+        Raises RuntimeError when the time for finalizers at the interpreter's end is over.
+        """
+        if not (self._lacks_thread or self._blocks_greenlets):
+            if threading.get_ident() == threading.main_thread().ident:
+                # Python runs a signal's handler only after the wait if the signal arrives just
+                # before the wait begins, or reaches another thread.
+                while timeout > _SIGNAL_SECONDS:
+                    if ended.acquire(timeout=_SIGNAL_SECONDS):
+                        return
+                    timeout -= _SIGNAL_SECONDS
+            ended.acquire(timeout=-1 if timeout == math.inf else timeout)
+            return
+        deadline = monotonic() + timeout
+        while not ended.acquire(blocking=False) and monotonic() < deadline:
+            if monotonic() > self._gives_up_at:
+                raise RuntimeError("the program is exiting and can no longer wait for the client")
+            if self._lacks_thread:
+                self.call(partial(self._dispatch, self._select(_POLL_SECONDS)))
+            else:
+                sys.modules["gevent"].sleep(_POLL_SECONDS)
+
+    def start_thread(self, run: Callable[[], None], is_own: bool = False) -> bool:
+        """Call ``run`` in a new thread; return False if the interpreter does not allow it any more.
+
+        Raises RuntimeError if there are too many threads.
+        """
+
+        def begin() -> None:
+            if is_own:
+                self._own_threads.add(threading.get_ident())
+            self._starting.discard(thread)
+            try:
+                run()
+            finally:
+                self._own_threads.discard(threading.get_ident())
+
+        if sys.is_finalizing():  # Python 3.11 would wait for the thread for ever
+            return False
+        name = "uring-client" if is_own else "uring-work"
+        thread = threading.Thread(target=begin, name=name, daemon=True)
+        try:
+            self._starting.add(thread)
+            thread.start()
+        except RuntimeError:
+            self._starting.discard(thread)
+            if threading.main_thread().is_alive():
+                raise
+            return False  # Python 3.12 refuses threads in atexit handlers
+        return True
+
+    def call_soon(self, function: Callable[[], object]) -> None:
+        self._ready.append(function)
+
+    def call_from_thread(self, function: Callable[[], object]) -> None:
+        """Let the loop call ``function``.  Signal handlers and finalizers can use this as well."""
+        if self.pid != os.getpid():
+            return
+        self._take_over_at_exit()
+        self._ready.append(function)
+        if self._is_running:
+            self._ring()
+        else:
+            self.call(lambda: None)
+
+    def call_later(self, seconds: float, function: Callable[[], object]) -> Timer:
+        timer, due = Timer(self, function), monotonic() + seconds
+        heapq.heappush(self._timers, (due, next(self._numbers), timer))
+        if due < self._wakes_at or not self._is_running:
+            self._wake()
+        return timer
+
+    def watch(self, source: Any, events: int, on_ready: Callable[[int], None]) -> None:
+        """Call ``on_ready`` with the events that a socket or descriptor is ready for."""
+        try:
+            self._selector.modify(source, events, on_ready)
+        except KeyError:
+            self._selector.register(source, events, on_ready)
+        if not isinstance(source, int):
+            self._sockets.add(source)
+        self._wake()
+
+    def unwatch(self, source: Any) -> None:
+        self._sockets.discard(source)
+        with suppress(KeyError, ValueError):
+            self._selector.unregister(source)
+        self._wake()
+
+    def abandon(self) -> None:
+        """Close the descriptors in a forked child, without any effect on the parent."""
+        self.is_abandoned = True  # under gevent, the thread is a greenlet, which still exists
+        self._selector.close()
+        for each in (*self._sockets, self._alarm, self._bell):
+            each.close()
+
+    def _forget_timer(self) -> None:
+        self._cancelled += 1
+        if self._cancelled > max(_CANCELLED_MAX, len(self._timers) // 2):
+            self._timers = [each for each in self._timers if each[2].function is not None]
+            heapq.heapify(self._timers)
+            self._cancelled = 0
+
+    def _wake(self) -> None:
+        """Let the thread look at the sockets and timers again."""
+        if not self._is_running:
+            self._is_running = self.start_thread(self._run, is_own=True)
+            self._lacks_thread = not self._is_running
+        elif self._wakes_at:
+            self._wakes_at = 0.0
+            self._ring()
+
+    def _ring(self) -> None:
+        with suppress(OSError):  # it has been rung often enough, or this is a forked child
+            self._bell.send(b"!")
+
+    def _woken(self, events: int) -> None:
+        with suppress(BlockingIOError):
+            self._alarm.recv(4096)
+
+    def _run(self) -> None:
+        events: list[tuple[selectors.SelectorKey, int]] = []
+        was_idle = False
+        while not self.is_abandoned:
+            with self._mutex:
+                self._wakes_at = 0.0
+                self.call(partial(self._dispatch, events))
+                now, due = monotonic(), self._next_timer()
+                is_idle = due is None and len(self._selector.get_map()) == 1
+                if is_idle and was_idle and not events:
+                    self._is_running = False
+                    self.call(lambda: None)  # another thread may have relied on this one just now
+                    if not self._lacks_thread:
+                        return
+                    self._is_running, self._lacks_thread = True, False
+                was_idle = is_idle
+                self._wakes_at = min(due or now + (IDLE_SECONDS if is_idle else 60), now + 60)
+                wait = max(0.0, self._wakes_at - now)
+            events = self._select(wait)
+
+    def _select(self, seconds: float) -> list[tuple[selectors.SelectorKey, int]]:
+        try:
+            return self._selector.select(seconds)
+        except (OSError, ValueError):  # a socket was closed meanwhile
+            return []
+
+    def _dispatch(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
+        for key, mask in events:
+            try:
+                key.data(mask)
+            except Exception:
+                self._log.failure("a client connection failed")
+        now = monotonic()
+        while (due := self._next_timer()) is not None and due <= now:
+            self._ready.append(_Firing(heapq.heappop(self._timers)[2]))
+
+    def _next_timer(self) -> float | None:
+        timers = self._timers
+        while timers and timers[0][2].function is None:
+            heapq.heappop(timers)
+            self._cancelled -= 1
+        return timers[0][0] if timers else None
+
+
+class _Firing:
+    """Calls a timer, unless an earlier callback has cancelled it."""
+
+    def __init__(self, timer: Timer) -> None:
+        self._timer = timer
+
+    def __call__(self) -> None:
+        function, self._timer.function = self._timer.function, None
+        if function is not None:
+            function()
+
+
+class SelectorStream:
+    """See :class:`uring.utils.runtime.network.Stream`."""
+
+    def __init__(self, loop: SelectorLoop, sock: socket.socket, receiver: Receiver) -> None:
+        self._loop, self._socket, self._receiver = loop, sock, receiver
+        self._unsent = bytearray()
+        self._events = EVENT_READ
+        self._is_open = True
+        sock.setblocking(False)
+        loop.watch(sock, self._events, self._on_ready)
+
+    def write(self, data: bytes) -> None:
+        if self._is_open:
+            self._unsent += data
+            if self._events == EVENT_READ:
+                self._send()
+
+    def abort(self, error: Exception | None = None) -> None:
+        if self._is_open:
+            self._is_open = False
+            self._loop.unwatch(self._socket)
+            self._socket.close()
+            self._loop.call_soon(partial(self._receiver.connection_lost, error))
+
+    close = abort
+
+    def _on_ready(self, events: int) -> None:
+        if events & EVENT_WRITE and self._is_open:
+            self._send()
+        if events & EVENT_READ and self._is_open:
+            try:
+                data = self._socket.recv(_READ_BYTES)
+            except BlockingIOError:
+                return
+            except OSError as error:
+                self.abort(error)
+                return
+            if data:
+                self._receiver.data_received(data)
+            else:
+                self.abort()
+
+    def _send(self) -> None:
+        try:
+            while self._unsent:
+                del self._unsent[: self._socket.send(self._unsent[:_WRITE_BYTES])]
+        except BlockingIOError:
+            pass
+        except OSError as error:
+            self.abort(error)
+            return
+        except BaseException:  # after a signal, it is unknown what was sent
+            self.abort()
+            raise
+        events = EVENT_READ | EVENT_WRITE if self._unsent else EVENT_READ
+        if events != self._events:
+            self._events = events
+            self._loop.watch(self._socket, events, self._on_ready)

@@ -1,0 +1,34 @@
+"""A timer for timeouts that must not expire because this process was paused or busy."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+
+from uring.utils.runtime.base import Runtime
+
+
+class StepTimer:
+    """Calls ``function`` after ``seconds``, which pass in steps of at most ``step`` seconds.
+
+    A pause counts as one step.  So the process reads the answers that arrived meanwhile, before it
+    blames a node for the delay.
+    """
+
+    def __init__(
+        self, runtime: Runtime, seconds: float, step: float, function: Callable[[], object]
+    ) -> None:
+        self._runtime, self._function = runtime, function
+        self._left = max(1, math.ceil(round(seconds / step, 6)))
+        self._step = seconds / self._left
+        self._timer = runtime.call_later(self._step, self._advance)
+
+    def cancel(self) -> None:
+        self._timer.cancel()
+
+    def _advance(self) -> None:
+        self._left -= 1
+        if self._left:
+            self._timer = self._runtime.call_later(self._step, self._advance)
+        else:
+            self._function()

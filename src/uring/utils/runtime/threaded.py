@@ -1,0 +1,286 @@
+"""The runtime of the blocking client: one event loop for each process, which all threads share."""
+
+from __future__ import annotations
+
+import inspect
+import math
+import os
+import socket
+import threading
+import weakref
+from collections.abc import Awaitable, Callable, Generator, Hashable
+from contextlib import AbstractContextManager
+from functools import partial
+from selectors import EVENT_READ
+from typing import Any, Generic, TypeVar
+
+from uring.utils.runtime import sigterm
+from uring.utils.runtime.base import Cancellable, Ended, Future, Holder, Runtime
+from uring.utils.runtime.network import Receiver, Stream
+from uring.utils.runtime.selector_loop import SelectorLoop, SelectorStream
+from uring.utils.runtime.socket_network import SocketNetwork
+from uring.utils.runtime.standard_log import StandardLog
+
+T = TypeVar("T")
+_BROKEN_SECONDS = 1.0
+"""How long to wait for work that a signal may have broken off."""
+_loops: dict[int, SelectorLoop] = {}
+"""The loop of this process, by its ID: some servers fork without running Python's hooks."""
+
+
+class _Cancelled(BaseException):
+    """Ends a task.  Callers see CancelledError of ``concurrent.futures`` instead."""
+
+
+def process_loop() -> SelectorLoop:
+    """Return the loop of this process, which is created at its first use."""
+    loop = _loops.get(os.getpid())
+    if loop is None:
+        _abandon_inherited()
+        created = SelectorLoop(ThreadedRuntime.log)
+        loop = _loops.setdefault(created.pid, created)
+        if loop is not created:  # another thread was faster
+            created.abandon()
+    return loop
+
+
+def _abandon_inherited() -> None:
+    for pid in list(_loops):
+        if pid != os.getpid() and (loop := _loops.pop(pid, None)) is not None:
+            loop.abandon()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_abandon_inherited)
+
+
+class _Future(Generic[T]):
+    __slots__ = ("_error", "_is_done", "_on_done", "_result")
+
+    def __init__(self) -> None:
+        self._is_done = False
+        self._error: BaseException | None = None
+        self._on_done: list[Callable[[Any], object]] = []
+
+    def done(self) -> bool:
+        return self._is_done
+
+    def cancel(self) -> None:
+        if not self._is_done:
+            self.set_exception(_Cancelled())
+
+    def set_result(self, result: Any) -> None:
+        self._is_done, self._result = True, result
+        for callback in self._on_done:
+            callback(self)
+
+    def add_done_callback(self, callback: Callable[[Any], object]) -> None:
+        if self._is_done:
+            callback(self)
+        else:
+            self._on_done.append(callback)
+
+    def set_exception(self, error: BaseException) -> None:
+        self._error = error
+        self.set_result(None)
+
+    def __await__(self) -> Generator[Any, Any, T]:
+        if not self._is_done:
+            yield self
+        if self._error is not None:
+            raise self._error
+        return self._result
+
+
+class _Task:
+    """Runs a coroutine; it is cancelled as a task of asyncio is."""
+
+    __slots__ = ("_awaited", "_ended", "_must_cancel", "_steps", "loop")
+
+    def __init__(self, loop: SelectorLoop, work: Any, ended: Ended) -> None:
+        self.loop, self._ended = loop, ended
+        self._steps = work if hasattr(work, "send") else work.__await__()
+        self._awaited: _Future[Any] | None = None
+        self._must_cancel = False
+        loop.call_soon(self.step)
+
+    def cancel(self) -> None:
+        if self._awaited is None or self._awaited.done():
+            self._must_cancel = True
+        else:
+            self._awaited.cancel()
+
+    def step(self) -> None:
+        must_cancel, self._must_cancel, self._awaited = self._must_cancel, False, None
+        result = None
+        failure = None
+        try:
+            awaited = self._steps.throw(_Cancelled()) if must_cancel else self._steps.send(None)
+        except StopIteration as end:
+            result = end.value
+        except BaseException as error:
+            failure = error
+        else:
+            self._awaited = awaited
+            awaited.add_done_callback(lambda _: self.loop.call_soon(self.step))
+            if self._must_cancel:
+                self._must_cancel = False
+                awaited.cancel()
+            return
+        # In an except clause, its exception would become the context of any that is logged.
+        try:
+            self._ended(result, failure)
+        finally:
+            del result, failure  # an error's traceback refers to this frame
+
+
+class _ThreadedNetwork(SocketNetwork):
+    async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
+        return SelectorStream(process_loop(), sock, receiver)
+
+
+class _Token:
+    """An object whose end can be observed."""
+
+
+class ThreadedRuntime(Runtime):
+    """``present`` turns an object of the core into the one that the user's functions get."""
+
+    Cancelled = _Cancelled
+    log = StandardLog()
+    has_blocking_work = True
+
+    def __init__(self, present: Callable[[Any], Any] = lambda each: each) -> None:
+        self._present = present
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return ThreadedRuntime, (self._present,)
+
+    def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable:
+        return process_loop().call_later(seconds, function)
+
+    def call_soon(self, function: Callable[[], object]) -> None:
+        process_loop().call_soon(function)
+
+    def threadsafe(self) -> Callable[[Callable[[], object]], None]:
+        return process_loop().call_from_thread
+
+    def future(self) -> Future[Any]:
+        return _Future()
+
+    def drive(self, work: Awaitable[Any], ended: Ended) -> Callable[[], object]:
+        return _Task(process_loop(), work, ended).cancel
+
+    def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
+        loop = process_loop()
+        loop.watch(descriptor, EVENT_READ, lambda events: read())
+        return partial(loop.unwatch, descriptor)
+
+    def network(self, ca: str | None, certificate: tuple[str, str] | None = None) -> SocketNetwork:
+        return _ThreadedNetwork(_ConnectingRuntime(), ca, certificate)
+
+    def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
+        return sigterm.handled(partial(self.threadsafe(), stop))
+
+    def current_loop(self) -> Hashable:
+        return process_loop()
+
+    def has_ended(self, loop: Any) -> bool:
+        return loop.is_abandoned
+
+    def run_in(self, loop: Hashable, work: Callable[[], Awaitable[None]]) -> None:
+        if loop is process_loop():
+            run(work(), protected=True)
+
+    def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
+        token = _Token()
+        weakref.finalize(token, self.threadsafe(), lambda: self.spawn(close())).atexit = False
+        return token
+
+    def check_work(self, work: object) -> None:
+        self.check_blocking(work)
+
+    def _run_in_thread(self, run: Callable[[], None]) -> None:
+        """At the end of the interpreter, the work is left to another process, as after a crash."""
+        process_loop().start_thread(run)
+
+    def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
+        presented = self._present(holder)
+
+        def call() -> Any:
+            result = work(presented)
+            if inspect.iscoroutine(result):
+                result.close()
+                raise TypeError(f"{work!r} must not return a coroutine in uring.client.sync")
+            return result
+
+        return holder._in_thread(call)
+
+
+class _ConnectingRuntime(ThreadedRuntime):
+    """The runtime of the network, which can also connect when there are no threads any more."""
+
+    def _run_in_thread(self, run: Callable[[], None]) -> None:
+        if not process_loop().start_thread(run):
+            run()
+
+
+def start(work: Awaitable[object]) -> None:
+    """Start work whose outcome does not matter; the caller has the mutex of the loop."""
+    _Task(process_loop(), work, lambda result, error: None)
+
+
+def run(
+    work: Awaitable[T], undo: Callable[[], Awaitable[object]] | None = None, protected: bool = False
+) -> T:
+    """Block until ``work`` has ended, and return its result.
+
+    An exception of a signal handler, such as KeyboardInterrupt, cancels the work, and is raised
+    when that has cleaned up.  If the work has succeeded nevertheless, ``undo()`` is awaited.
+
+    The first steps run in the calling thread, which is faster.  But in the main thread, such an
+    exception can break them off anywhere, so ``protected`` work is left to the loop's thread.
+    """
+    loop, ended = process_loop(), threading.Lock()
+    outcome: list[Any] = []
+    tasks: list[_Task] = []
+
+    def begin() -> None:
+        if not tasks:
+            tasks.append(_Task(loop, work, end))
+
+    def cancel() -> None:
+        begin()  # a release must not be skipped
+        loop.call_soon(tasks[0].cancel)
+
+    def end(result: Any, error: BaseException | None) -> None:
+        outcome.extend((result, error))
+        ended.release()
+
+    if loop.is_caller():
+        getattr(work, "close", lambda: None)()
+        raise RuntimeError(
+            "a callback of the client cannot wait for the client, nor can a finalizer or a signal "
+            "handler that has interrupted it"
+        )
+    ended.acquire()
+    is_intact = protected and threading.current_thread() is threading.main_thread()
+    try:
+        (loop.call_from_thread if is_intact else loop.call)(begin)
+        is_intact = True
+        loop.wait(ended)
+    except BaseException:
+        if (is_intact or tasks) and loop is process_loop():
+            loop.call_from_thread(cancel)
+            if not outcome:  # work that was broken off may never end
+                loop.wait(ended, math.inf if is_intact else _BROKEN_SECONDS)
+            if undo is not None and outcome and outcome[1] is None:
+                run(undo(), protected=True)
+        raise
+    if isinstance(outcome[1], _Cancelled):
+        from concurrent.futures import CancelledError
+
+        raise CancelledError("the client was closed")
+    if outcome[1] is not None:
+        raise outcome.pop()
+    return outcome[0]

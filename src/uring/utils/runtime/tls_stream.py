@@ -1,0 +1,106 @@
+"""TLS in memory, on top of a plain connection, so that it is the same in all event loops."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+
+from uring.utils.runtime.network import Receiver, Stream
+
+_READ_BYTES = 1 << 16
+"""More than a record, so that no data remains in OpenSSL after a read."""
+
+
+class TlsStream:
+    """A Stream for the protocol above it, and the Receiver of the plain connection.
+
+    ``on_handshake`` gets None when the handshake has succeeded, or else its error.  Without it,
+    ``receiver`` gets that error as the reason of a lost connection.
+    """
+
+    _plain: Stream
+
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        host: str,
+        receiver: Receiver,
+        on_handshake: Callable[[BaseException | None], None] | None = None,
+    ) -> None:
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        name = host.removesuffix(".")  # no certificate has the dot of an absolute name
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
+        self._receiver, self._on_handshake = receiver, on_handshake
+        self._early: list[bytes] | None = []
+        """The data that was written during the handshake; None after it."""
+        self._error: ssl.SSLError | None = None
+        self._is_open = False
+
+    def begin(self, plain: Stream) -> None:
+        """Start the handshake."""
+        self._plain, self._is_open = plain, True
+        self.data_received(b"")
+
+    def write(self, data: bytes) -> None:
+        if self._early is not None:
+            self._early.append(data)
+        elif self._is_open:
+            self._tls.write(data)
+            self._flush()
+
+    def close(self) -> None:
+        """End the session, so that the server closes the connection.  If it does not, abort."""
+        if self._is_open:
+            self._is_open = False
+            with suppress(ssl.SSLError):  # the server has not confirmed the end yet
+                self._tls.unwrap()
+            self._flush()
+
+    def abort(self) -> None:
+        self._is_open = False
+        self._plain.abort()
+
+    def data_received(self, data: bytes) -> None:
+        self._incoming.write(data)
+        if not self._is_open:
+            return
+        pieces: list[bytes] = []
+        try:
+            if self._early is not None:
+                self._shake_hands(self._early)
+            while self._incoming.pending and pieces[-1:] != [b""]:
+                pieces.append(self._tls.read(_READ_BYTES))
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLError as error:
+            self._error, self._is_open = error, False
+        self._flush()
+        if plaintext := b"".join(pieces):
+            self._receiver.data_received(plaintext)
+        if self._error is not None:
+            self.abort()
+        elif pieces[-1:] == [b""]:  # the server has ended the session
+            self.close()
+            self._plain.close()
+
+    def connection_lost(self, error: BaseException | None) -> None:
+        self._is_open, error = False, self._error or error
+        if self._early is None or self._on_handshake is None:
+            self._receiver.connection_lost(error)
+        elif isinstance(error, OSError):
+            self._on_handshake(error)
+        else:
+            self._on_handshake(ConnectionResetError("it was closed during the TLS handshake"))
+
+    def _shake_hands(self, early: list[bytes]) -> None:
+        """Raises SSLWantReadError until the handshake is complete."""
+        self._tls.do_handshake()
+        self._early = None
+        self.write(b"".join(early))
+        if self._on_handshake is not None:
+            self._on_handshake(None)
+
+    def _flush(self) -> None:
+        if self._outgoing.pending:
+            self._plain.write(self._outgoing.read())

@@ -1,0 +1,110 @@
+"""TCP in Twisted's reactor."""
+
+from __future__ import annotations
+
+import socket
+from types import SimpleNamespace
+from typing import Any, TypeVar
+
+from twisted.internet.abstract import isIPAddress, isIPv6Address
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.endpoints import TCP4ClientEndpoint
+from twisted.internet.error import ConnectError
+from twisted.internet.error import ConnectionRefusedError as RefusedByTwisted
+from twisted.internet.error import TimeoutError as TimeoutByTwisted
+from twisted.internet.protocol import Factory, Protocol, connectionDone
+from twisted.python.failure import Failure
+
+from uring.utils.runtime.base import Future, Runtime, resolve
+from uring.utils.runtime.connector import Address, Connector
+from uring.utils.runtime.network import Receiver, Stream
+
+T = TypeVar("T")
+
+
+class TwistedNetwork(Connector):
+    def __init__(
+        self, runtime: Runtime, reactor: Any, ca: str | None, certificate: tuple[str, str] | None
+    ) -> None:
+        super().__init__(runtime, ca, certificate)
+        self._reactor = reactor
+
+    async def _look_up(self, host: str, port: int) -> list[Address]:
+        """An IP address does not wait for the reactor's threads, which may all hang in lookups."""
+        hosts = [host] if isIPAddress(host) or isIPv6Address(host) else await self._resolve(host)
+        if not hosts:
+            raise socket.gaierror(host)
+        return [
+            (socket.AF_INET6 if ":" in each else socket.AF_INET, (each, port)) for each in hosts
+        ]
+
+    async def _resolve(self, name: str) -> list[str]:
+        name.encode("idna")  # after this UnicodeError, Twisted's resolver would never answer
+        hosts: list[str] = []
+        complete: Future[list[str]] = self._runtime.future()
+        receiver = SimpleNamespace(
+            resolutionBegan=lambda resolution: None,
+            addressResolved=lambda address: hosts.append(address.host),
+            resolutionComplete=lambda: resolve(complete, hosts),
+        )
+        self._reactor.nameResolver.resolveHostName(receiver, name, 0)
+        return await complete
+
+    async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
+        factory = Factory.forProtocol(lambda: _Stream(receiver))
+        factory.noisy = False
+        # Despite its name, this class also connects to addresses of IPv6.
+        target = TCP4ClientEndpoint(self._reactor, address[1][0], address[1][1], timeout)
+        try:
+            stream: Any = await cancellable(target.connect(factory))
+        except RefusedByTwisted as error:
+            raise ConnectionRefusedError from error
+        except TimeoutByTwisted as error:
+            raise TimeoutError from error
+        except ConnectError as error:
+            raise OSError(error.osError, str(error)) from error
+        return stream
+
+
+class _Stream(Protocol):
+    transport: Any
+
+    def __init__(self, receiver: Receiver) -> None:
+        self._receiver = receiver
+        self.dataReceived = receiver.data_received  # type: ignore[method-assign,assignment]
+
+    def connectionMade(self) -> None:
+        self.transport.setTcpNoDelay(True)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self._receiver.connection_lost(reason.value)
+
+    def write(self, data: bytes) -> None:
+        self.transport.write(data)
+
+    def close(self) -> None:
+        self.transport.loseConnection()
+
+    def abort(self) -> None:
+        self.transport.abortConnection()
+
+
+def cancellable(inner: Deferred[T]) -> Deferred[T]:
+    """Return a Deferred that fires as ``inner`` does, and fails with CancelledError if cancelled.
+
+    Twisted reports a cancelled name resolution as DNSLookupError, a cancelled connection as
+    ConnectingCancelledError, and a cancelled request as ResponseFailed.  The client would take them
+    for failures of the network, and try again although nobody waits for the result.
+    """
+
+    def cancel(outer: Deferred[T]) -> None:
+        outer.errback(CancelledError())
+        inner.cancel()
+
+    def fired(result: Any) -> None:
+        if not outer.called:
+            outer.callback(result)
+
+    outer: Deferred[T] = Deferred(cancel)
+    inner.addBoth(fired)
+    return outer
