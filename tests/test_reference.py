@@ -19,8 +19,8 @@ from uring.api.client_limits import Limits
 from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
+from uring.core.keyspace import limits as keyspace_limits
 from uring.errors import UringError
-from uring.keyspace import limits as keyspace_limits
 from uring.testing import start_node
 from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 

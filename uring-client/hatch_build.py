@@ -15,7 +15,7 @@ FILES = (
     "uring/database.py",
     "uring/errors.py",
     "uring/utils/inputs",
-    "uring/recipes",
+    "uring/core/recipes",
     "uring/utils/runtime",
     "uring/client",
     "uring/integrations",

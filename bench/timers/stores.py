@@ -15,7 +15,7 @@ from bench.timers.worker import BLOCKING
 from bench.uring import Uring
 from tests.support.postgres import Postgres
 from uring.client.sync import Client
-from uring.recipes.timers import Keys
+from uring.core.recipes.timers import Keys
 from uring.utils.batching import batched
 
 

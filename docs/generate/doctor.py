@@ -2,13 +2,13 @@
 
 from docs.generate.markdown import require_described, size, table
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
-from uring.diagnosis import disks
-from uring.diagnosis.diagnose import CLOCK_SECONDS
-from uring.diagnosis.findings import Kind
-from uring.diagnosis.partitions_and_rings import STOP_SECONDS
-from uring.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
-from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
-from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.diagnosis import disks
+from uring.core.diagnosis.diagnose import CLOCK_SECONDS
+from uring.core.diagnosis.findings import Kind
+from uring.core.diagnosis.partitions_and_rings import STOP_SECONDS
+from uring.core.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
+from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
+from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 
 _FINDINGS = {

@@ -11,23 +11,23 @@ from uring.api.schema import timer_counts as timer_views
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.schema.named_sets import SETS_MAX
 from uring.api.websocket.subscriptions import PROGRESS_SECONDS_MAX
-from uring.auth import tokens
 from uring.cli import json_input
 from uring.cli.import_export import importer
 from uring.client.argument_checks import DATA_BYTES_MAX
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX, PER_KEY_MAX
-from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX
-from uring.keyspace import limits as keyspace
+from uring.core.auth import tokens
+from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX
+from uring.core.keyspace import limits as keyspace
+from uring.core.recipes import assignments, keyed_timers, partitions, timer_history, timers
+from uring.core.recipes.schedules.history import HISTORY_LENGTH
+from uring.core.ring import model as ring
+from uring.core.ring import plans, transfers
+from uring.core.watch import timeouts
 from uring.node.monitoring.timeline import EVENTS_MAX
-from uring.recipes import assignments, keyed_timers, partitions, timer_history, timers
-from uring.recipes.schedules.history import HISTORY_LENGTH
-from uring.ring import model as ring
-from uring.ring import plans, transfers
 from uring.server.limit_options import GROUPS, AllLimits
 from uring.server.log_observers import WARNINGS_MAX
 from uring.utils.inputs.toml_file import TOML_BYTES_MAX
-from uring.watch import timeouts
 
 
 def _seconds(value: float) -> str:

@@ -7,7 +7,7 @@ from prometheus_client.core import Metric
 
 from docs.generate.markdown import prose, table
 from uring.api.rest.metrics import JobCollector, NodeCollector
-from uring.engine.metrics import Measures
+from uring.core.engine.metrics import Measures
 
 _SUFFIXES = {"counter": "_total", "info": "_info"}
 _SECTIONS = {

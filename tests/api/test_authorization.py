@@ -8,11 +8,11 @@ from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from uring.api.authorization import Guard
 from uring.api.schema.locks import Unlock
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.engine.callbacks import Retryable
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.engine.callbacks import Retryable
+from uring.core.keyspace.commands import Grant, Revoke, RevokeWithin
 from uring.errors import Forbidden
-from uring.keyspace.commands import Grant, Revoke, RevokeWithin
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")

@@ -17,10 +17,10 @@ from tests.support.http import SiteTestCase
 from uring.api.client_limits import Limits
 from uring.api.schema.websocket_messages import CONTROL
 from uring.api.websocket.session import READS_MAX, Session
-from uring.engine.callbacks import Done
+from uring.core.engine.callbacks import Done
+from uring.core.keyspace.commands import RangeResult
+from uring.core.keyspace.records import CLIENT
 from uring.errors import Overloaded
-from uring.keyspace.commands import RangeResult
-from uring.keyspace.records import CLIENT
 
 
 def put(rid: int, key: str = "k", value: str = "v") -> dict[str, Any]:

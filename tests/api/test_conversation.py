@@ -25,9 +25,9 @@ from tests.support.watch_harness import Recorder
 from uring.api.client_limits import Limits
 from uring.api.schema.watch_events import event_texts
 from uring.api.websocket.session import Session
+from uring.core.keyspace.records import CLIENT
+from uring.core.watch import Notification, Watch
 from uring.errors import Overloaded, Unavailable
-from uring.keyspace.records import CLIENT
-from uring.watch import Notification, Watch
 
 LIMIT = 4
 KEYS = st.sampled_from(("a", "b", "\u20ac"))

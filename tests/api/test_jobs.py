@@ -7,15 +7,15 @@ from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from tests.support.job_keys import at, crashing_schedule, schedule_keys, timer_keys
 from uring.api.schema import timer_counts as timer_tasks
-from uring.diagnosis.jobs import check_schedules, check_timers
-from uring.engine.requests import write
-from uring.keyspace.commands import Grant
-from uring.recipes.celery_names import ACTIVE_BEAT, delayed_tasks
-from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
-from uring.recipes.schedules.history import history_key
-from uring.recipes.schedules.keys import CRASHES, RUN
-from uring.recipes.schedules.state import Attempt, Crashes, encode
-from uring.recipes.timers import ClaimInfo, Keys
+from uring.core.diagnosis.jobs import check_schedules, check_timers
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Grant
+from uring.core.recipes.celery_names import ACTIVE_BEAT, delayed_tasks
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.core.recipes.schedules.history import history_key
+from uring.core.recipes.schedules.keys import CRASHES, RUN
+from uring.core.recipes.schedules.state import Attempt, Crashes, encode
+from uring.core.recipes.timers import ClaimInfo, Keys
 
 
 class JobsTestCase(SiteTestCase):

@@ -3,8 +3,8 @@
 from tests.api.test_session import SessionTestCase
 from uring.api.schema import ring
 from uring.api.schema.idempotent_tasks import run_once
-from uring.keyspace import idempotency
-from uring.keyspace.commands import Call, Step, Txn
+from uring.core.keyspace import idempotency
+from uring.core.keyspace.commands import Call, Step, Txn
 
 
 class LateCopyTests(SessionTestCase):

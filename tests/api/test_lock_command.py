@@ -2,9 +2,9 @@
 
 from tests.api.test_multiplexing import Peer, PeerTestCase
 from uring.api.websocket import lock_queue_cache
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import DeleteRange, Grant, Put, Revoke
 from uring.errors import NoLeader
-from uring.keyspace import leases
-from uring.keyspace.commands import DeleteRange, Grant, Put, Revoke
 
 
 class LockTests(PeerTestCase):

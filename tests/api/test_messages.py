@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.auth.permissions import COMMANDS
+from tests.core.auth.permissions import COMMANDS
 from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from uring.api.client_limits import Limits

@@ -10,7 +10,7 @@ from tests.support.waiting import until
 from uring.api.client_limits import Limits
 from uring.api.schema import replies
 from uring.api.websocket.session import Session
-from uring.keyspace.commands import Grant, Put
+from uring.core.keyspace.commands import Grant, Put
 
 BINARY = {"base64": "/w=="}
 

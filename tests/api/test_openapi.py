@@ -16,10 +16,10 @@ from tests.support.job_keys import schedule_keys, timer_keys
 from uring.api.authentication import PUBLIC
 from uring.api.rest.resource import Rest, openapi
 from uring.api.rest.single_key import PREFIXES
-from uring.keyspace.commands import Grant
-from uring.recipes import assignments
-from uring.ring.plans import NewNode
-from uring.ring.rings import Rings
+from uring.core.keyspace.commands import Grant
+from uring.core.recipes import assignments
+from uring.core.ring.plans import NewNode
+from uring.core.ring.rings import Rings
 
 IMPLIED = {"HEAD", "OPTIONS"}
 METHODS = {"get", "put", "post", "delete"}

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import msgspec
 
 from tests.api.test_session import SessionTestCase
-from uring.keyspace.commands import KeepAlive, Revoke
+from uring.core.keyspace.commands import KeepAlive, Revoke
 
 
 def ring(name, rid, **fields):

@@ -18,9 +18,9 @@ from uring.api.http.connection import ABORT_SECONDS, EAGER_BYTES
 from uring.api.http.fast_parser import PlainParser, PlainRequest
 from uring.api.http.request import UringRequest
 from uring.api.site import SWEEP_SECONDS
+from uring.core.keyspace.commands import Put
+from uring.core.keyspace.records import CLIENT
 from uring.errors import Unavailable
-from uring.keyspace.commands import Put
-from uring.keyspace.records import CLIENT
 
 GET = b"GET /kv/k HTTP/1.1\r\nHost: localhost\r\n\r\n"
 BODY = b'{"value":"v"}'

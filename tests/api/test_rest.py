@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from tests.support.http import SiteTestCase, complete, parse
+from uring.core.keyspace.commands import Compact
 from uring.errors import OutcomeUnknown, Overloaded, StillLearning, Unavailable
-from uring.keyspace.commands import Compact
 
 
 class NodeRouteTests(SiteTestCase):

@@ -6,9 +6,9 @@ from twisted.internet.defer import Deferred
 
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, WebSocketClient
-from uring.auth import tokens
-from uring.auth.tokens import Token, digest
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token, digest
+from uring.core.engine.requests import update
 from uring.errors import Unavailable
 
 TOKEN = "a" * 16

@@ -19,9 +19,9 @@ from uring.api.client_limits import Limits
 from uring.api.rest.single_key import PutBody
 from uring.api.schema import decode, kv, ring
 from uring.api.websocket.session import Session
+from uring.core.keyspace.commands import Command
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import BadRequest, OutcomeUnknown, Unavailable
-from uring.keyspace.commands import Command
-from uring.keyspace.limits import VALUE_BYTES_MAX
 
 
 class SessionTestCase(SynchronousTestCase):

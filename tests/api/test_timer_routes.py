@@ -7,11 +7,11 @@ import msgspec
 from tests.api.test_jobs import JobsTestCase
 from tests.support.job_keys import at, schedule_keys, timer_keys
 from uring.api.schema import timer_actions, timer_search
-from uring.engine.requests import write
-from uring.keyspace.commands import Grant
-from uring.recipes.due_times import Timetable
-from uring.recipes.timer_history import Event, SetOptions, add_event
-from uring.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Grant
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timer_history import Event, SetOptions, add_event
+from uring.core.recipes.timers import ClaimInfo, Keys, Record
 
 KEYS, DAY_MS = Keys("mail"), 86_400_000
 FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}

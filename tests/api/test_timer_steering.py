@@ -3,11 +3,11 @@
 from tests.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
 from uring.api.schema import timer_actions, timer_steering
-from uring.diagnosis.jobs import check_timers
-from uring.engine.requests import write
-from uring.keyspace.commands import Grant
-from uring.recipes.due_times import Timetable
-from uring.recipes.timers import ClaimInfo, Record, WorkerInfo
+from uring.core.diagnosis.jobs import check_timers
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Grant
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
 
 
 def waiting(name, seconds, timetable=None, **fields):

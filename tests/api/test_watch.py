@@ -13,11 +13,11 @@ from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient, SiteTestCase, parse
 from uring.api.client_limits import Limits
 from uring.api.schema.watch_events import CHANNELS, read_keys, read_ring
-from uring.keyspace.commands import Command, Compact, Txn
-from uring.keyspace.records import CLIENT
-from uring.ring.plans import NewNode
-from uring.ring.rings import Rings
-from uring.watch.timeouts import WAIT_SECONDS
+from uring.core.keyspace.commands import Command, Compact, Txn
+from uring.core.keyspace.records import CLIENT
+from uring.core.ring.plans import NewNode
+from uring.core.ring.rings import Rings
+from uring.core.watch.timeouts import WAIT_SECONDS
 
 
 class WatchTestCase(SiteTestCase):

@@ -25,8 +25,9 @@ from uring.client import local_cluster
 from uring.client.errors import ProtocolError
 from uring.client.key_calls import KeyCalls
 from uring.client.transport.node_transport import NodeTransport
-from uring.diagnosis.cluster_view import Outcome, ProbeResult
-from uring.diagnosis.partitions_and_rings import as_text
+from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
+from uring.core.diagnosis.partitions_and_rings import as_text
+from uring.core.recipes.partitions import ranges
 from uring.errors import (
     BadRequest,
     Conflict,
@@ -38,7 +39,6 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.recipes.partitions import ranges
 
 
 class UseTests(SynchronousTestCase):

@@ -15,8 +15,8 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from tests.api.etcd.base import b64
 from uring.cli import exit_codes
 from uring.cli.commands.copy import Copy
+from uring.core.etcd_protocol.messages import KeyValue
 from uring.errors import BadRequest
-from uring.etcd_protocol.messages import KeyValue
 from uring.testing import TestingNode, start_node
 
 ALL = {"key": "AA==", "range_end": "AA=="}

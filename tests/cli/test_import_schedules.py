@@ -11,8 +11,8 @@ from tests.support.memory_cluster import MemoryCluster
 from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
-from uring.recipes.keyed_timers import SlotInfo
-from uring.recipes.timers import ClaimInfo
+from uring.core.recipes.keyed_timers import SlotInfo
+from uring.core.recipes.timers import ClaimInfo
 
 
 class ScheduleTransferTests(SchedulesTestCase):

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from uring.cli.incident.formats import page, text
 from uring.cli.incident.report import Event, Report, Source, Span, merge, spans
-from uring.diagnosis.findings import Finding, Kind
+from uring.core.diagnosis.findings import Finding, Kind
 
 EVIL = "<script>alert(1)</script>\x1b[2J"
 

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.utils.inputs.forms import Endless, Trickle, saved_forms
 from uring.cli.import_export.file_format import Record, read_records
 from uring.cli.json_input import DOCUMENT_BYTES_MAX, OBJECT_CHARACTERS_MAX, read_document
-from uring.keyspace.limits import VALUE_BYTES_MAX
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.utils.inputs.files import InputError
 
 OBJECTS = [

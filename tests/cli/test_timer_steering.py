@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
 from uring.client.sync import Client
-from uring.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import Keys, WorkerInfo
 from uring.testbed.node import fresh_node
 
 

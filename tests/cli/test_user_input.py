@@ -24,8 +24,8 @@ from uring.client.configuration import configure
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.sync import Client
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import Unauthorized
-from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.server.config_file import variables
 from uring.server.options import Options
 from uring.utils.inputs.misspellings import VARIABLES, unknown_variables

@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from uring.client import argument_checks
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.sync import Client
-from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.recipes.schedules.history import history_key
-from uring.recipes.schedules.keys import STATE
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.recipes.schedules.history import history_key
+from uring.core.recipes.schedules.keys import STATE
 
 
 class ArgumentTests(SynchronousTestCase):

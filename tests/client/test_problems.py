@@ -4,9 +4,9 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 
 from tests.client.jobs.test_bad_jobs import FleetTestCase
 from uring.client.problems import LOG_SECONDS, TTL, Problem
-from uring.diagnosis.findings import Kind
-from uring.diagnosis.jobs import check_processes
-from uring.recipes.problems import PREFIX, ProcessProblems
+from uring.core.diagnosis.findings import Kind
+from uring.core.diagnosis.jobs import check_processes
+from uring.core.recipes.problems import PREFIX, ProcessProblems
 
 
 class ProblemTests(FleetTestCase):

@@ -9,13 +9,13 @@ from contrib.certificates import Authority
 from tests.support.etcd import HOST, Certificates, running_etcd
 from tests.support.programs import find
 from tests.support.waiting import wait_until
+from uring.core.etcd_protocol import messages as m
 from uring.errors import UringError
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.grpc.methods import Method
-from uring.etcd_protocol import messages as m
 from uring.utils.runtime import threaded
 
 COMPACT = Method("KV/Compact", m.Response)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from uring.core.keyspace.commands import Command, DeleteRange, Grant, Put, Txn
 from uring.etcd_engine.writes import BYTES_MAX, CHANGES_MAX, batches
-from uring.keyspace.commands import Command, DeleteRange, Grant, Put, Txn
 
 
 class BatchTests(SynchronousTestCase):

@@ -9,14 +9,28 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.engine.contract import EventRecorder, turn
-from tests.engine.test_engines import EtcdTestCase
+from tests.core.engine.contract import EventRecorder, turn
+from tests.core.engine.test_engines import EtcdTestCase
 from tests.etcd_engine.secured import COMPACT
 from tests.selection import slow
 from tests.support.etcd import running_etcd
 from tests.support.waiting import until
-from uring.auth import tokens
-from uring.engine.requests import read, update, write
+from uring.core.auth import tokens
+from uring.core.engine.requests import read, update, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import (
+    DeleteRange,
+    GetLease,
+    GetLeases,
+    Grant,
+    KeepAlive,
+    Once,
+    Put,
+    Range,
+    Revoke,
+    Txn,
+)
+from uring.core.watch import Watch
 from uring.errors import (
     Forbidden,
     NotSupported,
@@ -34,20 +48,6 @@ from uring.etcd_engine.grpc.errors import CallFailed, Refusal
 from uring.etcd_engine.health import Health
 from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import (
-    DeleteRange,
-    GetLease,
-    GetLeases,
-    Grant,
-    KeepAlive,
-    Once,
-    Put,
-    Range,
-    Revoke,
-    Txn,
-)
-from uring.watch import Watch
 
 
 class ScriptedChannel:

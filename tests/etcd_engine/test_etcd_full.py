@@ -2,12 +2,9 @@
 
 from twisted.internet.defer import Deferred
 
-from tests.engine.test_engines import EtcdTestCase
-from uring.engine.requests import read, write
-from uring.errors import DiskFull, OutcomeUnknown, Unavailable
-from uring.etcd_engine.grpc import methods
-from uring.etcd_engine.grpc.errors import Refusal
-from uring.keyspace.commands import (
+from tests.core.engine.test_engines import EtcdTestCase
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import (
     Compare,
     DeleteRange,
     Grant,
@@ -17,6 +14,9 @@ from uring.keyspace.commands import (
     Range,
     Txn,
 )
+from uring.errors import DiskFull, OutcomeUnknown, Unavailable
+from uring.etcd_engine.grpc import methods
+from uring.etcd_engine.grpc.errors import Refusal
 
 
 class FullTests(EtcdTestCase):

@@ -5,14 +5,14 @@ import subprocess
 from functools import partial
 
 from contrib.cluster import free_ports
-from tests.engine.test_engines import EtcdTestCase
+from tests.core.engine.test_engines import EtcdTestCase
 from tests.selection import slow
 from tests.support.etcd import HOST
 from tests.support.programs import find
 from tests.support.waiting import wait_until
 from uring.client.witness.etcd import EtcdLease
-from uring.engine.requests import write
-from uring.keyspace.commands import Grant, KeepAlive
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Grant, KeepAlive
 
 
 def is_listening(port):

@@ -5,14 +5,14 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from uring.core.etcd_protocol import http2_frames as h2
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import encode
 from uring.errors import OutcomeUnknown, TooLarge
 from uring.etcd_engine.address import parse
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.grpc.channel import ATTEMPT_SECONDS, Channel
 from uring.etcd_engine.grpc.errors import Refusal
-from uring.etcd_protocol import http2_frames as h2
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import encode
 from uring.utils.runtime.twisted import TwistedRuntime
 
 HEADER = m.ResponseHeader(revision=5)

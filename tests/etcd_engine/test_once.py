@@ -3,16 +3,16 @@
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.protocols import portforward
 
-from tests.engine.contract import turn
-from tests.engine.test_engines import EtcdTestCase
+from tests.core.engine.contract import turn
+from tests.core.engine.test_engines import EtcdTestCase
 from tests.etcd_engine.secured import COMPACT
 from uring.client import Client, compare, put_op
-from uring.engine.requests import read, write
+from uring.core.engine.requests import read, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Compare, DeleteRange, Once, Put, Range, Txn
 from uring.errors import Conflict, IdempotencyKeyReused, OutcomeUnknown
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.idempotency import KEEP_SECONDS, LEASE_MARKERS
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Compare, DeleteRange, Once, Put, Range, Txn
 
 
 class MarkerTests(EtcdTestCase):

@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from uring.core.keyspace.commands import KeepAlive, Put, Revoke
 from uring.etcd_engine.writes import Ordering
-from uring.keyspace.commands import KeepAlive, Put, Revoke
 
 
 class OrderingTests(SynchronousTestCase):

@@ -5,9 +5,9 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import KeyValue, make_record
 from uring.etcd_engine.reads import FIRST_KEYS, PAGE_BYTES, PAGE_KEYS, read_paged
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import KeyValue, make_record
 
 
 class PagingTests(SynchronousTestCase):

@@ -21,8 +21,8 @@ from uring.cli import exit_codes
 from uring.cli.init.certificates import new_authority
 from uring.client.errors import Unreachable
 from uring.client.sync import Client
+from uring.core.etcd_protocol import messages as m
 from uring.errors import DiskFull, Unauthorized, Unavailable
-from uring.etcd_protocol import messages as m
 
 QUOTA = 4_000_000
 

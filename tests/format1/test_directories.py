@@ -14,8 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.releases.fixture import FORMAT_1, files, recorded, unpack
 from tests.selection import slow
 from tests.support.disk import copy_live
+from uring.core.keyspace.records import KeyValue
 from uring.format1 import directories, reader, state
-from uring.keyspace.records import KeyValue
 from uring.raft.encoding import seal
 from uring.raft.types import EntryKind
 from uring.store.directory import has_format_1, lock_directory, open_directory

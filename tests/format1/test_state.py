@@ -8,12 +8,12 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
+from uring.core.keyspace.limits import TXN_OPERATIONS_MAX
+from uring.core.keyspace.records import KeyValue
+from uring.core.placement.shares import unowned
+from uring.core.ring import model
 from uring.format1.state import State
-from uring.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.keyspace.records import KeyValue
-from uring.placement.shares import unowned
 from uring.raft.types import Entry, EntryKind
-from uring.ring import model
 
 HISTORIES = Path(os.environ.get("FORMAT1_HISTORIES", Path(__file__).with_name("histories.xz")))
 """Written by record_histories.py."""

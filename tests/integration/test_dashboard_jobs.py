@@ -6,7 +6,7 @@ from tests.integration.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import schedule_keys, timer_keys
 from uring.client.transactions import put_op
-from uring.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import Keys, WorkerInfo
 
 HOSTILE = f"{EVIL}\x1b[2J"
 AS_TEXT = f"{EVIL}\\u001b[2J"

@@ -4,7 +4,7 @@ from tests.integration.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import timer_keys
 from uring.client.transactions import put_op
-from uring.recipes.timers import Keys, WorkerInfo
+from uring.core.recipes.timers import Keys, WorkerInfo
 
 TRACEBACK = """Traceback (most recent call last):
   File "/env/site-packages/shop/jobs.py", line 3, in deliver

@@ -18,7 +18,7 @@ from tests.support.waiting import WAIT_SECONDS
 from uring.cli import exit_codes
 from uring.cli.commands.doctor import examine
 from uring.cli.settings import Settings
-from uring.diagnosis.findings import Finding
+from uring.core.diagnosis.findings import Finding
 
 SHIM = """\
 import os

@@ -21,7 +21,7 @@ from tests.integration.base import SMALL_JOURNAL, ProcessTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import Client, sync
-from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 from uring.server.embedded import EmbeddedNode
 
 PAGE = Path(__file__).parents[2] / "docs/operations/proxies.md"

@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 from tests.integration.browsing import BrowserTestCase
 from tests.selection import slow
 from uring.client import Snooze
-from uring.recipes.timers import Keys
+from uring.core.recipes.timers import Keys
 
 ENDINGS = ("succeed", "fail", "snooze")
 ACTIONS = ("nothing", "cancel", "set", "set at once")

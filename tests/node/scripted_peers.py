@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 from tests.support.commands import put
 from tests.support.node_harness import RecordingMesh, make_harness
-from uring.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.raft.encoding import seal
 from uring.raft.messages import Append, AppendResponse, Vote, VoteResponse
 from uring.raft.types import Entry, EntryKind

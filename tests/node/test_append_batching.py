@@ -13,14 +13,14 @@ from tests.node.test_membership import MembershipTestCase
 from tests.support.commands import put
 from tests.support.node_harness import TICK
 from tests.support.watch_harness import Recorder
-from uring.keyspace.commands import DeleteRange
-from uring.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.commands import DeleteRange
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.watch import Watch
 from uring.node import applier
 from uring.node.outgoing_messages import BATCH_BYTES, BATCH_SECONDS, OutgoingMessages
 from uring.peers.messages import Forward, Report
 from uring.raft.messages import Append, Heartbeat, Message
 from uring.raft.types import Entry
-from uring.watch import Watch
 
 SLOW = 3
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node_harness import make_harness
-from uring.keyspace import leases
-from uring.keyspace.commands import Expire, Grant
-from uring.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import Expire, Grant
+from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.node.members import join_history
 from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal

@@ -14,20 +14,20 @@ from tests.support.watch_harness import Recorder
 from uring.api.authentication import Authenticator
 from uring.api.authorization import Guard
 from uring.api.client_limits import Limits
-from uring.auth import tokens
-from uring.auth.tokens import Token
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.keyspace.commands import Grant, Lease, Put, RangeResult
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.keys import AUTH
+from uring.core.keyspace.records import CLIENT
+from uring.core.watch import Watch
 from uring.errors import NotMember, Unauthorized, Unavailable
-from uring.keyspace.commands import Grant, Lease, Put, RangeResult
-from uring.keyspace.entry_encoding import Proposal, encode
-from uring.keyspace.keys import AUTH
-from uring.keyspace.records import CLIENT
 from uring.node.members.member import MemberRecord, encode_member
 from uring.peers.messages import AdminReply, AdminRequest, Forward, ForwardRefused, Report
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change
 from uring.raft.messages import Append, Heartbeat, Message, ReadIndex, ReadIndexResponse
 from uring.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, Entry, EntryKind
-from uring.watch import Watch
 
 OTHERS = {
     1: MemberRecord("127.0.0.1:8081", b"1" * 16),

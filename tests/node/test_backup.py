@@ -15,11 +15,11 @@ from tests.selection import slow
 from tests.support.commands import get, put, value, values
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node_harness import NodeHarness, make_harness
+from uring.core.keyspace.commands import DeleteRange
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.state_machine import StateMachine
 from uring.errors import Unavailable, UringError
-from uring.keyspace.commands import DeleteRange
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
-from uring.keyspace.state_machine import StateMachine
 from uring.node.backup import backup_file, streaming
 from uring.node.backup.backup_file import BackupDamaged, BackupReader
 from uring.node.members.cluster_version import VERSION

@@ -15,9 +15,9 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.disk import ManualDisk
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.diagnosis.diagnose import diagnose_from_node
-from uring.diagnosis.findings import Finding, Kind
-from uring.keyspace.state_machine import StateMachine
+from uring.core.diagnosis.diagnose import diagnose_from_node
+from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.keyspace.state_machine import StateMachine
 from uring.node.backup import backup_file, streaming
 from uring.node.backup.backup_file import BackupReader
 from uring.node.backup.directory import Archive, ArchiveError, Draft

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.node.test_membership import hello
 from tests.server.test_options import parse
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.keyspace.commands import Command, Compare, Range
+from uring.core.keyspace.commands import Command, Compare, Range
 from uring.node.fail_stop import ProgramTooOld
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import VERSION, ClusterVersion

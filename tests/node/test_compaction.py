@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import put
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.node_harness import TICK, make_harness
-from uring.keyspace.commands import Grant, PutResult
+from uring.core.keyspace.commands import Grant, PutResult
 from uring.node import applier
 from uring.node.maintenance import log_compaction
 from uring.node.maintenance.log_compaction import THROTTLE_SECONDS

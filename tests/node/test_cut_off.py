@@ -4,9 +4,9 @@ from tests.node.test_node import NodeTestCase
 from tests.support.commands import get, put
 from tests.support.node_harness import ELECTION, TICK
 from uring.api.schema.locks import Unlock
-from uring.engine.callbacks import Retryable
+from uring.core.engine.callbacks import Retryable
+from uring.core.keyspace.commands import Once, RevokeWithin
 from uring.errors import NoLeader, OutcomeUnknown
-from uring.keyspace.commands import Once, RevokeWithin
 from uring.peers.messages import Forward
 from uring.raft.messages import Heartbeat, ReadIndex
 

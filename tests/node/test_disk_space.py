@@ -12,8 +12,7 @@ from tests.node.test_node import NodeTestCase
 from tests.support.commands import cas, delete, get, put, value, values
 from tests.support.memory_state import MemoryState
 from tests.support.node_harness import TICK, NodeHarness
-from uring.errors import DiskFull
-from uring.keyspace.commands import (
+from uring.core.keyspace.commands import (
     ASSIGNMENT,
     IMPORT,
     Command,
@@ -24,7 +23,8 @@ from uring.keyspace.commands import (
     Revoke,
     Txn,
 )
-from uring.keyspace.keys import AUTH
+from uring.core.keyspace.keys import AUTH
+from uring.errors import DiskFull
 from uring.node.maintenance.disk_space import CHECK_SECONDS, grows
 from uring.peers.messages import Report
 from uring.raft.messages import Heartbeat

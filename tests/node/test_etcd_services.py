@@ -8,11 +8,11 @@ from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import put
 from uring.api.etcd import cluster, lease, maintenance
 from uring.api.schema.members import GetNode
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Grant, Txn
+from uring.core.recipes.locks import is_lock_key
 from uring.errors import BadRequest, Unavailable
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Grant, Txn
 from uring.node.members import bootstrap
-from uring.recipes.locks import is_lock_key
 
 
 class ServicesTestCase(HarnessClusterTestCase):

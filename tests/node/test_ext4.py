@@ -16,7 +16,7 @@ from tests.node import scripted_peers
 from tests.node.scripted_peers import candidate, entries
 from tests.selection import slow
 from tests.store.base import DirectoryTestCase
-from uring.keyspace.records import CLIENT
+from uring.core.keyspace.records import CLIENT
 from uring.store.directory import DataDirectory
 
 OPEN = """

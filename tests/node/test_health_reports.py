@@ -7,8 +7,8 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.engine.histogram import Histogram
-from uring.engine.metrics import Recent
+from uring.core.engine.histogram import Histogram
+from uring.core.engine.metrics import Recent
 from uring.node.monitoring.health_reports import BODY_BYTES_MAX, EVERY_SECONDS
 from uring.peers.messages import Report
 

@@ -8,11 +8,10 @@ from tests.support.commands import delete, get, put, values
 from tests.support.disk import ManualDisk
 from tests.support.node_harness import TICK, make_harness
 from uring.api.authorization import Guard
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.errors import Conflict, OutcomeUnknown, TooLarge
-from uring.keyspace import idempotency, omitted_values, state_machine, txn
-from uring.keyspace.commands import (
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.keyspace import idempotency, omitted_values, state_machine, txn
+from uring.core.keyspace.commands import (
     Compact,
     DeleteRange,
     Grant,
@@ -23,9 +22,10 @@ from uring.keyspace.commands import (
     RevokeWithin,
     Txn,
 )
-from uring.keyspace.entry_encoding import decode
-from uring.keyspace.keys import AUTH
-from uring.keyspace.work_budget import Budget
+from uring.core.keyspace.entry_encoding import decode
+from uring.core.keyspace.keys import AUTH
+from uring.core.keyspace.work_budget import Budget
+from uring.errors import Conflict, OutcomeUnknown, TooLarge
 from uring.node import applier
 from uring.node.members import bootstrap
 from uring.node.requests import queries

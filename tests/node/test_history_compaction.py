@@ -8,9 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.node_harness import TICK, NodeHarness, make_harness
-from uring.keyspace import history
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import CLIENT
+from uring.core.keyspace import history
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import CLIENT
 from uring.node.maintenance import history_compaction
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import put
-from uring.keyspace import history
-from uring.keyspace.commands import Compact, CompactResult, Range
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace import history
+from uring.core.keyspace.commands import Compact, CompactResult, Range
+from uring.core.keyspace.state_machine import StateMachine
 
 
 class HistoryInSnapshotsTests(HarnessClusterTestCase):

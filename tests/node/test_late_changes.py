@@ -6,6 +6,8 @@ from tests.node.harness_cluster import HarnessClusterTestCase
 from uring.api.schema import members
 from uring.api.schema.idempotent_tasks import Stamp, run_once
 from uring.api.schema.tokens import AddToken, RemoveToken
+from uring.core.keyspace import idempotency
+from uring.core.keyspace.commands import Call, Grant, Stamped
 from uring.errors import (
     Conflict,
     IdempotencyKeyReused,
@@ -14,8 +16,6 @@ from uring.errors import (
     StampExpired,
     Unavailable,
 )
-from uring.keyspace import idempotency
-from uring.keyspace.commands import Call, Grant, Stamped
 from uring.node.members.cluster_version import VERSION
 from uring.peers.messages import AdminRequest
 

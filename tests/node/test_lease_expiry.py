@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.keyspace.commands import Expire, Lease
+from uring.core.keyspace.commands import Expire, Lease
 from uring.node.maintenance import lease_expiry
 from uring.node.maintenance.lease_expiry import LeaseExpiry
 

@@ -5,9 +5,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.node_harness import ELECTION, TICK, make_harness
-from uring.errors import Forbidden, NoLeader, OutcomeUnknown
-from uring.keyspace import leases
-from uring.keyspace.commands import (
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import (
     Expire,
     ExpireInTerm,
     GetLease,
@@ -17,8 +16,9 @@ from uring.keyspace.commands import (
     Put,
     Revoke,
 )
-from uring.keyspace.keys import AUTH
-from uring.keyspace.leases import ID_END
+from uring.core.keyspace.keys import AUTH
+from uring.core.keyspace.leases import ID_END
+from uring.errors import Forbidden, NoLeader, OutcomeUnknown
 from uring.node.members import bootstrap
 from uring.node.members.cluster_version import ClusterVersion
 from uring.node.requests.availability import ServingStatus

@@ -5,11 +5,11 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Grant, Lease, Put, Revoke
-from uring.keyspace.records import CLIENT
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Grant, Lease, Put, Revoke
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.locks import lock_key
 from uring.node.maintenance.lease_times import LOCKS_MAX, RELEASES_MAX, LeaseTimes, Since
-from uring.recipes.locks import lock_key
 
 
 class LeaseTimesTests(SynchronousTestCase):

@@ -10,12 +10,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import get, put, values
 from tests.support.node_harness import ELECTION, TICK, NodeHarness, make_harness
 from tests.support.watch_harness import Recorder
+from uring.core.keyspace.commands import Put, Range
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.work_budget import Budget
+from uring.core.watch import Watch
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
-from uring.keyspace.commands import Put, Range
-from uring.keyspace.entry_encoding import Proposal, encode
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
-from uring.keyspace.work_budget import Budget
 from uring.node import raft_loop
 from uring.node.fail_stop import DISK_REMEDY
 from uring.node.members.member import MemberRecord
@@ -28,7 +29,6 @@ from uring.raft.messages import Append, Heartbeat
 from uring.store.failures import StoreFailed
 from uring.store.state import StateStore
 from uring.store.state_writer import DatabaseWriter
-from uring.watch import Watch
 
 
 class NodeTestCase(SynchronousTestCase):

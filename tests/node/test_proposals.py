@@ -19,6 +19,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.selection import slow
 from tests.support.commands import cas, get, put, value, values
 from tests.support.memory_state import MemoryState
+from uring.core.keyspace.batch_deduplication import WINDOW
+from uring.core.keyspace.commands import Command, Grant, Once, Put, PutResult, Result
+from uring.core.keyspace.entry_encoding import Proposal, decode, encode, encode_commands
+from uring.core.keyspace.keys import AUTH, auth_revision
+from uring.core.keyspace.limits import COMMAND_BYTES_MAX, VALUE_BYTES_MAX
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.errors import (
     BadRequest,
     DiskFull,
@@ -28,13 +35,6 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.keyspace.batch_deduplication import WINDOW
-from uring.keyspace.commands import Command, Grant, Once, Put, PutResult, Result
-from uring.keyspace.entry_encoding import Proposal, decode, encode, encode_commands
-from uring.keyspace.keys import AUTH, auth_revision
-from uring.keyspace.limits import COMMAND_BYTES_MAX, VALUE_BYTES_MAX
-from uring.keyspace.records import CLIENT
-from uring.keyspace.state_machine import Applied, StateMachine
 from uring.node.requests.command_batches import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, Proposals
 from uring.node.settings import NodeSettings
 

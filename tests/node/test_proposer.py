@@ -8,8 +8,8 @@ from attrs import evolve
 
 from tests.node.test_membership import MembershipTestCase
 from tests.support.commands import put, values
+from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.errors import NotLeader, Overloaded
-from uring.keyspace.entry_encoding import Proposal, encode
 from uring.peers.messages import Forward, ForwardRefused
 from uring.raft.messages import Append, Heartbeat
 

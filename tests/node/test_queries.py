@@ -8,11 +8,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import get, put, values
 from tests.support.node_harness import NodeHarness, make_harness
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.work_budget import Budget
 from uring.errors import Unavailable
-from uring.keyspace.commands import Range
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
-from uring.keyspace.work_budget import Budget
 from uring.node.requests import queries
 from uring.node.requests.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval
 from uring.store.failures import StoreFailed

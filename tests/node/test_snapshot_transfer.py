@@ -12,10 +12,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.selection import slow
 from tests.support.commands import get, put, values
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.auth import tokens
-from uring.auth.tokens import Token
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.keyspace.commands import RangeResult
 from uring.errors import StillLearning
-from uring.keyspace.commands import RangeResult
 from uring.node import snapshot_transfer
 from uring.node.members.cluster_version import VERSION
 from uring.peers.framing import PeerLimits

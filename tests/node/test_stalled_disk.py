@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import get, put, values
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace.state_machine import StateMachine
 
 
 class StalledDiskTests(HarnessClusterTestCase):

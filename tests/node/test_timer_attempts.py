@@ -7,13 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import delete, put
 from tests.support.node_harness import ELECTION
-from uring.engine.timer_activity import TimerActivities
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Txn
-from uring.keyspace.records import new_record
+from uring.core.engine.timer_activity import TimerActivities
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Txn
+from uring.core.keyspace.records import new_record
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timers import ClaimInfo, Record
 from uring.node.monitoring.timer_attempts import count_attempts
-from uring.recipes.due_times import Timetable
-from uring.recipes.timers import ClaimInfo, Record
 
 CLAIM = ClaimInfo("id", 1, "host 1", 5000).encode().encode()
 RECORD = Record("id", 0, 0, Timetable(None, None, "UTC"))

@@ -11,10 +11,10 @@ from tests.support.commands import get, put
 from tests.support.disk import copy_live
 from tests.support.node_harness import make_harness
 from tests.support.watch_harness import Recorder
+from uring.core.watch import Watch
 from uring.errors import Unavailable
 from uring.peers.hello import Hello
 from uring.raft.messages import Heartbeat
-from uring.watch import Watch
 
 
 class OlderCopyTests(HarnessClusterTestCase):

@@ -13,11 +13,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.disk import JOURNAL_BYTES
 from tests.support.fake_engine import FakeEngine
 from tests.support.node_harness import make_harness
-from uring.auth import tokens
-from uring.auth.tokens import Token, digest
 from uring.cli.commands.recover import recover
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token, digest
+from uring.core.keyspace.commands import RangeResult
 from uring.errors import OutcomeUnknown, Unavailable
-from uring.keyspace.commands import RangeResult
 from uring.server import admin_token
 from uring.server.admin_token import FILE, TokenFileError, TokenRecovery
 from uring.store.directory import open_directory

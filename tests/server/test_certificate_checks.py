@@ -3,7 +3,7 @@
 from twisted.internet.testing import MemoryReactorClock
 
 from tests.server.test_security import SecurityTestCase
-from uring.diagnosis.diagnose import diagnose_from_node
+from uring.core.diagnosis.diagnose import diagnose_from_node
 from uring.server.certificate_checks import objections
 from uring.server.options import Options
 from uring.server.security import secure

@@ -10,9 +10,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import FakeEngine
 from uring.api.schema.tokens import AddToken, GetTokens, RemoveToken
-from uring.auth import tokens
-from uring.auth.tokens import NO_SECRET, Access, Token, digest
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import NO_SECRET, Access, Token, digest
+from uring.core.engine.requests import update
 from uring.peers.hello import Hello, HelloRefused
 from uring.server.initial_cluster import Founder
 from uring.server.options import Options

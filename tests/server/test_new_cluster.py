@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from tests.keyspace.base import KeyspaceTestCase
+from tests.core.keyspace.base import KeyspaceTestCase
 from tests.support.commands import get, put
-from uring.keyspace import history, keys, leases
-from uring.keyspace.commands import Grant, KeepAlive
-from uring.keyspace.records import KeyValue
-from uring.keyspace.successor_revision import EPOCH, PER_SECOND
-from uring.partitions.model import PREFIX, load
-from uring.partitions.ownership_changes import assign
-from uring.recipes.timers import ClaimInfo, Keys
+from uring.core.keyspace import history, keys, leases
+from uring.core.keyspace.commands import Grant, KeepAlive
+from uring.core.keyspace.records import KeyValue
+from uring.core.keyspace.successor_revision import EPOCH, PER_SECOND
+from uring.core.partitions.model import PREFIX, load
+from uring.core.partitions.ownership_changes import assign
+from uring.core.recipes.timers import ClaimInfo, Keys
 from uring.server.new_cluster import first_revision, renew_state
 
 YEAR = 365 * 24 * 3600

@@ -15,9 +15,9 @@ from tests.store.base import sync
 from tests.support.commands import get, put, value
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover as command
-from uring.keyspace.commands import Command, Grant, Lease
-from uring.keyspace.entry_encoding import Proposal, encode
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace.commands import Command, Grant, Lease
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.state_machine import StateMachine
 from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change

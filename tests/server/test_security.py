@@ -11,9 +11,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
 from tests.support.fake_engine import FakeEngine
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.engine.requests import update
 from uring.server import security
 from uring.server.options import Options
 from uring.server.security import SECRET_VARIABLE, Security, secure

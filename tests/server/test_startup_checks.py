@@ -13,7 +13,7 @@ from contrib.certificates import Authority
 from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from tests.test_plugin import run
-from uring.diagnosis.procfs import Machine, Process
+from uring.core.diagnosis.procfs import Machine, Process
 from uring.server.plugin import Options
 from uring.server.startup_checks import backup_problem, problems
 from uring.store.directory import open_directory

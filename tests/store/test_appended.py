@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import patch
 
 from tests.store.base import DirectoryTestCase, gather
-from uring.keyspace.changes import Change, LargeEncoding, encode
+from uring.core.keyspace.changes import Change, LargeEncoding, encode
 from uring.store import state as state_module
 from uring.store import value_log
 from uring.store.records import DATA

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from uring.keyspace.commands import (
+from uring.core.keyspace.commands import (
     Compare,
     DeleteRange,
     DeleteResult,
@@ -15,7 +15,7 @@ from uring.keyspace.commands import (
     RangeResult,
     Txn,
 )
-from uring.keyspace.records import CLIENT
+from uring.core.keyspace.records import CLIENT
 
 
 def put(key: str, value: str, lease: int = 0) -> Put:

@@ -11,20 +11,20 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 
 from tests.support.memory_state import MemoryState
-from uring.auth.permissions import Permission
-from uring.auth.tokens import Access
-from uring.engine.callbacks import Check, Done, one_by_one
-from uring.engine.interface import Position
-from uring.engine.metrics import Measures
+from uring.core.auth.permissions import Permission
+from uring.core.auth.tokens import Access
+from uring.core.engine.callbacks import Check, Done, one_by_one
+from uring.core.engine.interface import Position
+from uring.core.engine.metrics import Measures
+from uring.core.keyspace import idempotency
+from uring.core.keyspace.commands import Command, Query
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.keys import auth_revision
+from uring.core.keyspace.state_machine import RULES, StateMachine
+from uring.core.watch import Hub, Sink, Subscription, Watch
+from uring.core.watch.recent_changes import History
 from uring.errors import Conflict, DiskFull, NotFound, Unavailable, UringError
-from uring.keyspace import idempotency
-from uring.keyspace.commands import Command, Query
-from uring.keyspace.entry_encoding import Proposal, encode
-from uring.keyspace.keys import auth_revision
-from uring.keyspace.state_machine import RULES, StateMachine
 from uring.node.maintenance.disk_space import grows
-from uring.watch import Hub, Sink, Subscription, Watch
-from uring.watch.recent_changes import History
 
 
 def at_once(job: Callable[[], Any], done: Callable[[Any], None]) -> None:

@@ -2,10 +2,10 @@
 
 import time
 
-from uring.recipes.due_times import Timetable
-from uring.recipes.schedules.keys import CRASHES, STATE
-from uring.recipes.schedules.state import Attempt, Crashes, State, encode
-from uring.recipes.timers import Keys, Record
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.schedules.keys import CRASHES, STATE
+from uring.core.recipes.schedules.state import Attempt, Crashes, State, encode
+from uring.core.recipes.timers import Keys, Record
 
 EVERY_SECOND = Timetable(None, 1000, "UTC")
 

@@ -22,10 +22,10 @@ from uring.api.schema.timer_counts import GetTimers
 from uring.api.websocket.session import Session
 from uring.client import Client
 from uring.client.websocket_session import WebSocketSession
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import Lease
+from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.errors import Unavailable
-from uring.keyspace import leases
-from uring.keyspace.commands import Lease
-from uring.keyspace.state_machine import Applied, StateMachine
 from uring.node.maintenance.lease_expiry import LeaseExpiry
 
 TICK = 0.05

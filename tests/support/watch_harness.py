@@ -12,15 +12,15 @@ from twisted.internet.task import Clock
 from tests.support.disk import ManualDisk
 from tests.support.fake_engine import copy_of
 from tests.support.memory_state import MemoryState
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Command
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.history import floor
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.state_machine import StateMachine
+from uring.core.watch import Hub, Notification, Subscription, Watch
+from uring.core.watch.recent_changes import History
 from uring.errors import UringError
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Command
-from uring.keyspace.entry_encoding import Proposal, encode
-from uring.keyspace.history import floor
-from uring.keyspace.records import CLIENT
-from uring.keyspace.state_machine import StateMachine
-from uring.watch import Hub, Notification, Subscription, Watch
-from uring.watch.recent_changes import History
 
 
 @define(eq=False)

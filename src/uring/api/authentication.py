@@ -12,8 +12,8 @@ from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
 from uring.api.rest.single_key import Keys
 from uring.api.token_guards import TokenGuards
-from uring.auth.tokens import Token
-from uring.engine.interface import Engine
+from uring.core.auth.tokens import Token
+from uring.core.engine.interface import Engine
 from uring.errors import Unauthorized
 
 PUBLIC = frozenset(

@@ -13,13 +13,12 @@ from attrs import define, field
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock, fail
 
-from uring.auth.permissions import ADMIN, READ, Permission, needed, outside, refusal
-from uring.auth.tokens import Access, Token
-from uring.engine.callbacks import Check, Done, Retryable, with_refusals
-from uring.engine.interface import BackupSource, Engine, Position
-from uring.engine.metrics import Measures
-from uring.errors import Forbidden, Unauthorized, UringError
-from uring.keyspace.commands import (
+from uring.core.auth.permissions import ADMIN, READ, Permission, needed, outside, refusal
+from uring.core.auth.tokens import Access, Token
+from uring.core.engine.callbacks import Check, Done, Retryable, with_refusals
+from uring.core.engine.interface import BackupSource, Engine, Position
+from uring.core.engine.metrics import Measures
+from uring.core.keyspace.commands import (
     Call,
     Command,
     GetLease,
@@ -29,11 +28,12 @@ from uring.keyspace.commands import (
     RevokeWithin,
     Stamped,
 )
-from uring.keyspace.keys import after
-from uring.keyspace.leases import OTHER_KEYS
-from uring.keyspace.records import CLIENT
-from uring.watch import Sink, Subscription, Watch
-from uring.watch.subscription import Mode
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.leases import OTHER_KEYS
+from uring.core.keyspace.records import CLIENT
+from uring.core.watch import Sink, Subscription, Watch
+from uring.core.watch.subscription import Mode
+from uring.errors import Forbidden, Unauthorized, UringError
 
 T = TypeVar("T")
 _NEVER = -1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from uring.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 
 
 @frozen(kw_only=True)

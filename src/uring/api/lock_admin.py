@@ -1,6 +1,6 @@
 """The queues of locks, semaphores and elections, as an operator sees them and breaks them.
 
-:mod:`uring.recipes.locks` has their rules.  Locks have no common prefix, so they are found through
+:mod:`uring.core.recipes.locks` has their rules.  Locks have no common prefix, so they are found through
 their leases.  Names are given as clients see them, without their key space.
 """
 
@@ -11,11 +11,10 @@ from functools import partial
 
 from attrs import frozen
 
-from uring.auth.permissions import needed
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read, write
-from uring.errors import NotFound
-from uring.keyspace.commands import (
+from uring.core.auth.permissions import needed
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read, write
+from uring.core.keyspace.commands import (
     Compare,
     DeleteRange,
     GetLease,
@@ -26,10 +25,11 @@ from uring.keyspace.commands import (
     Revoke,
     Txn,
 )
-from uring.keyspace.limits import LEASES_SHOWN
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.ephemeral_keys import is_worker_key, purpose_of
-from uring.recipes.locks import count_holders, is_in_queue, is_lock_key, key_range, split_limit
+from uring.core.keyspace.limits import LEASES_SHOWN
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.ephemeral_keys import is_worker_key, purpose_of
+from uring.core.recipes.locks import count_holders, is_in_queue, is_lock_key, key_range, split_limit
+from uring.errors import NotFound
 from uring.utils.batching import batched
 
 SEARCH_QUERIES = 16

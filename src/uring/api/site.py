@@ -24,7 +24,7 @@ from uring.api.rest.single_key import PREFIXES, Keys
 from uring.api.schema import replies
 from uring.api.schema.replies import Response
 from uring.api.websocket.protocol import SessionFactory
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 from uring.errors import Forbidden, UpgradeRequired, UringError
 from uring.utils.reactor.fair_share import FairShare
 

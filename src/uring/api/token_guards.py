@@ -10,8 +10,8 @@ from twisted.logger import Logger
 
 from uring.api.authorization import WHO, Guard
 from uring.api.client_limits import Limits
-from uring.auth.tokens import Token
-from uring.engine.interface import Engine
+from uring.core.auth.tokens import Token
+from uring.core.engine.interface import Engine
 from uring.errors import TooManyFailures, Unauthorized, Unavailable
 
 ADDRESSES_MAX = 4096

@@ -17,14 +17,14 @@ from msgspec.structs import replace
 from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.settings import Settings
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import Message
 from uring.errors import Unauthorized, UringError
 from uring.etcd_engine.address import SCHEMES, EtcdAddress, Login, parse
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import Method, R
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import Message
 from uring.utils.runtime import threaded
 from uring.utils.runtime.endpoints import SECURE
 

@@ -14,9 +14,9 @@ from uring import errors
 from uring.cli.settings import Settings
 from uring.client.base import BaseClient
 from uring.client.errors import ProtocolError, TlsFailed
-from uring.diagnosis.cluster_view import Outcome, ProbeResult, plain
+from uring.core.diagnosis.cluster_view import Outcome, ProbeResult, plain
+from uring.core.recipes import problems
 from uring.errors import UringError
-from uring.recipes import problems
 from uring.utils.runtime import threaded
 from uring.utils.runtime.endpoints import endpoint
 

@@ -12,10 +12,10 @@ from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.client import Timer
 from uring.client.sync import Client
+from uring.core.recipes.timer_limits import PublishedLimits
+from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
+from uring.core.recipes.timers import ClaimInfo, Keys, WorkerInfo
 from uring.errors import Forbidden, UringError
-from uring.recipes.timer_limits import PublishedLimits
-from uring.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
-from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
 from uring.utils.inputs.misspellings import suggestion
 
 

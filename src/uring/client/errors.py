@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
+from uring.core.recipes.errors import InvalidValue as InvalidValue
 from uring.errors import BadRequest, Forbidden, Unauthorized, UringError, error_class
-from uring.recipes.errors import InvalidValue as InvalidValue
 from uring.utils.runtime.errors import CertificateExpired as CertificateExpired
 from uring.utils.runtime.errors import CertificateNotValidYet as CertificateNotValidYet
 from uring.utils.runtime.errors import CertificateRefused as CertificateRefused

@@ -14,7 +14,7 @@ from uring.client.locks.queue_watch import FollowedQueue
 from uring.client.session import Session
 from uring.client.values import Value, check_value
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH
+from uring.core.recipes.locks import GROUPS_PREFIX, SUFFIX_LENGTH
 
 if TYPE_CHECKING:
     from uring.client.context import Context

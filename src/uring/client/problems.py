@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
 from uring.client.session import Session
-from uring.recipes.problems import PREFIX, PROBLEMS_MAX, TEXT_LENGTH, ProcessProblems, Report
+from uring.core.recipes.problems import PREFIX, PROBLEMS_MAX, TEXT_LENGTH, ProcessProblems, Report
 from uring.utils.runtime.base import Cancellable
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from uring.client.results import Item
 from uring.client.transactions import put_op
 from uring.client.values import Value
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.locks import lock_key
 from uring.errors import Conflict, UringError
-from uring.recipes.locks import lock_key
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:

@@ -9,17 +9,17 @@ from typing import Any
 from attrs import define, field
 from twisted.internet.defer import Deferred
 
-from uring.auth.tokens import Access
-from uring.engine.callbacks import Check
+from uring.core.auth.tokens import Access
+from uring.core.engine.callbacks import Check
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import AUTH, AUTH_REVISION
+from uring.core.keyspace.records import KeyValue
 from uring.errors import Unavailable, UringError
 from uring.etcd_engine.grpc import methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.translation import Translation
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Range
-from uring.keyspace.keys import AUTH, AUTH_REVISION
-from uring.keyspace.records import KeyValue
 
 CURRENT_SECONDS = 3.0
 """After this time without an answer of etcd, nothing is served from memory."""
@@ -29,7 +29,7 @@ CURRENT_SECONDS = 3.0
 class State:
     """Keys that were read from etcd, as a state that the keyspace can read.
 
-    Implements :class:`uring.keyspace.state.Readable`.
+    Implements :class:`uring.core.keyspace.state.Readable`.
     """
 
     _items: dict[bytes, bytes]

@@ -1,4 +1,4 @@
-"""The implementation of :class:`uring.engine.interface.Engine` on top of an etcd cluster."""
+"""The implementation of :class:`uring.core.engine.interface.Engine` on top of an etcd cluster."""
 
 from __future__ import annotations
 
@@ -9,10 +9,32 @@ from twisted.internet.defer import Deferred, DeferredLock, fail, succeed
 from twisted.python.failure import Failure
 
 import uring
-from uring.auth.permissions import Permission
-from uring.engine.callbacks import Check, Done, call_back
-from uring.engine.interface import BackupSource, Position
-from uring.engine.metrics import Measures
+from uring.core.auth.permissions import Permission
+from uring.core.engine.callbacks import Check, Done, call_back
+from uring.core.engine.interface import BackupSource, Position
+from uring.core.engine.metrics import Measures
+from uring.core.keyspace.commands import (
+    Call,
+    Command,
+    Compare,
+    DeleteRange,
+    GetLease,
+    Grant,
+    KeepAlive,
+    Once,
+    Put,
+    Query,
+    Range,
+    Refused,
+    Revoke,
+    RevokeWithin,
+    Txn,
+    without_stamp,
+)
+from uring.core.keyspace.leases import other_keys
+from uring.core.keyspace.records import KeyValue
+from uring.core.keyspace.txn_validation import only_reads
+from uring.core.watch import Sink, Subscription, Watch
 from uring.errors import (
     Conflict,
     DiskFull,
@@ -35,30 +57,8 @@ from uring.etcd_engine.reads import Reads
 from uring.etcd_engine.translation import Translation
 from uring.etcd_engine.watches import EtcdWatch
 from uring.etcd_engine.writes import Ordering, Repeated, Writes, batches
-from uring.keyspace.commands import (
-    Call,
-    Command,
-    Compare,
-    DeleteRange,
-    GetLease,
-    Grant,
-    KeepAlive,
-    Once,
-    Put,
-    Query,
-    Range,
-    Refused,
-    Revoke,
-    RevokeWithin,
-    Txn,
-    without_stamp,
-)
-from uring.keyspace.leases import other_keys
-from uring.keyspace.records import KeyValue
-from uring.keyspace.txn_validation import only_reads
 from uring.utils.runtime.base import Cancellable, Task
 from uring.utils.runtime.twisted import TwistedRuntime
-from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")
 TICK_SECONDS = 0.5

@@ -8,11 +8,11 @@ from typing import Any
 
 from attrs import asdict, define, field
 
+from uring.core.etcd_protocol import messages as m
 from uring.errors import UringError
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.channel import Channel
 from uring.etcd_engine.grpc.errors import Refusal
-from uring.etcd_protocol import messages as m
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.http import HttpClient
 from uring.utils.runtime.network import NoResponse

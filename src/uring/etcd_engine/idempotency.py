@@ -17,15 +17,9 @@ import msgspec
 from attrs import define, field, frozen
 from msgspec.structs import replace
 
-from uring.engine.callbacks import Forgotten
-from uring.errors import IdempotencyKeyReused, OutcomeUnknown, Unavailable, UringError
-from uring.etcd_engine.grpc import errors, methods
-from uring.etcd_engine.grpc.channel import Channel
-from uring.etcd_engine.grpc.errors import Refusal
-from uring.etcd_engine.reads import Reads
-from uring.etcd_engine.translation import Translation
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import (
+from uring.core.engine.callbacks import Forgotten
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import (
     DeleteRange,
     DeleteResult,
     Once,
@@ -37,6 +31,12 @@ from uring.keyspace.commands import (
     Txn,
     TxnResult,
 )
+from uring.errors import IdempotencyKeyReused, OutcomeUnknown, Unavailable, UringError
+from uring.etcd_engine.grpc import errors, methods
+from uring.etcd_engine.grpc.channel import Channel
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.reads import Reads
+from uring.etcd_engine.translation import Translation
 from uring.utils.runtime.base import Runtime, Task
 
 KEEP_SECONDS = 60.0

@@ -13,13 +13,13 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Compare, Grant, KeepAlive, Put, Range, Revoke, Txn
+from uring.core.partitions.keeper import Keeper
+from uring.core.partitions.model import KEEPER_KEY, leader_value
+from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.errors import UringError
-from uring.keyspace.commands import Compare, Grant, KeepAlive, Put, Range, Revoke, Txn
-from uring.partitions.keeper import Keeper
-from uring.partitions.model import KEEPER_KEY, leader_value
-from uring.ring.takeover import CHECK_SECONDS, TakeOver
 
 TTL_MS = 2000
 """The shortest lease of etcd."""

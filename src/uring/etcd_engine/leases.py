@@ -11,6 +11,13 @@ import os
 from attrs import define, field
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.messages import signed, unsigned
+from uring.core.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.limits import LEASE_KEYS_SHOWN
+from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.recipes.locks import new_lease_id
 from uring.errors import Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
@@ -18,13 +25,6 @@ from uring.etcd_engine.grpc.channel import ATTEMPT_SECONDS
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.idempotency import is_marker_lease
 from uring.etcd_engine.reads import Reads
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.messages import signed, unsigned
-from uring.keyspace.commands import GetLeases, Grant, Lease, LeaseHolder, LeaseHolders, Range
-from uring.keyspace.keys import after
-from uring.keyspace.limits import LEASE_KEYS_SHOWN
-from uring.keyspace.records import CLIENT, SYSTEM
-from uring.recipes.locks import new_lease_id
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
 """Leases in one answer.  Their keys are read in one transaction."""

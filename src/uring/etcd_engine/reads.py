@@ -8,15 +8,15 @@ from typing import TypeAlias
 from attrs import define, field
 from msgspec.structs import replace
 
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Compare, DeleteRange, Range, RangeResult, Txn, TxnResult
+from uring.core.keyspace.keys import AUTH, after
+from uring.core.keyspace.limits import RANGE_BYTES_MAX
+from uring.core.keyspace.records import KeyValue
 from uring.etcd_engine.cluster import Cluster, Permit
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Compare, DeleteRange, Range, RangeResult, Txn, TxnResult
-from uring.keyspace.keys import AUTH, after
-from uring.keyspace.limits import RANGE_BYTES_MAX
-from uring.keyspace.records import KeyValue
 
 PAGED_ATTEMPTS = 5
 """How often a read of several pages begins, if etcd compacts its revision in between."""

@@ -7,11 +7,11 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.messages import signed, unsigned
-from uring.keyspace import commands
-from uring.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
-from uring.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.messages import signed, unsigned
+from uring.core.keyspace import commands
+from uring.core.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
+from uring.core.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record
 
 _SPACES = {CLIENT: b"kv/", b"l": b"kv0", SYSTEM: b"system/", b"t": b"system0"}
 """The folders that replace the first byte of a name, also where it is the end of a range."""

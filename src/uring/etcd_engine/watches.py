@@ -10,23 +10,23 @@ from attrs import define, field
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import decode, encode
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import after
+from uring.core.recipes.locks import resembles_lock_key
+from uring.core.watch import Sink, Subscription, Watch
+from uring.core.watch.recent_changes import notifications
+from uring.core.watch.subscription import FAILED, Mode
+from uring.core.watch.timeouts import WAIT_SECONDS
 from uring.errors import InternalError, Overloaded, Unavailable, UringError
 from uring.etcd_engine.cluster import Cluster, State
 from uring.etcd_engine.grpc import errors, methods
 from uring.etcd_engine.grpc.connection import Call, Connection
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
 from uring.etcd_engine.reads import Reads
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import decode, encode
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Range
-from uring.keyspace.keys import after
-from uring.recipes.locks import resembles_lock_key
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
-from uring.watch import Sink, Subscription, Watch
-from uring.watch.recent_changes import notifications
-from uring.watch.subscription import FAILED, Mode
-from uring.watch.timeouts import WAIT_SECONDS
 
 PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
 PROGRESS_REPORTS = 3

@@ -13,16 +13,9 @@ from weakref import WeakValueDictionary
 from attrs import define, field
 from twisted.internet.defer import DeferredLock
 
-from uring.auth.permissions import needed
-from uring.errors import NotSupported, OutcomeUnknown, UringError
-from uring.etcd_engine.cluster import Cluster, Permit
-from uring.etcd_engine.grpc import errors, methods
-from uring.etcd_engine.grpc.errors import Refusal
-from uring.etcd_engine.health import Health
-from uring.etcd_engine.idempotency import Marker, MarkerLeases, replay
-from uring.etcd_engine.reads import Reads
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import (
+from uring.core.auth.permissions import needed
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import (
     ASSIGNMENT,
     Command,
     Compare,
@@ -36,8 +29,15 @@ from uring.keyspace.commands import (
     Revoke,
     Txn,
 )
-from uring.keyspace.keys import AUTH
-from uring.keyspace.records import SYSTEM
+from uring.core.keyspace.keys import AUTH
+from uring.core.keyspace.records import SYSTEM
+from uring.errors import NotSupported, OutcomeUnknown, UringError
+from uring.etcd_engine.cluster import Cluster, Permit
+from uring.etcd_engine.grpc import errors, methods
+from uring.etcd_engine.grpc.errors import Refusal
+from uring.etcd_engine.health import Health
+from uring.etcd_engine.idempotency import Marker, MarkerLeases, replay
+from uring.etcd_engine.reads import Reads
 
 _NO_ROOM = (
     "etcd has no room for the marker of an idempotency key beside this request; send it without "

@@ -10,8 +10,8 @@ import struct
 
 from attrs import astuple, define, field, frozen
 
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT, KeyValue, make_record, new_record
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT, KeyValue, make_record, new_record
 from uring.store.leveldb import LevelDB, open_cursor, read, walk
 from uring.store.records import DATA
 

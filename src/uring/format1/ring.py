@@ -11,13 +11,13 @@ from attrs import define, field, frozen
 from msgspec import Struct
 from msgspec.structs import replace
 
+from uring.core.placement.shares import Owners, repeated, unowned
+from uring.core.ring import model, transfers
+from uring.core.ring.model import FORMAT, Definition, Node, RingWorker
+from uring.core.ring.plans import contiguous
+from uring.core.ring.rings import DEFAULT
+from uring.core.ring.transfers import Limits
 from uring.format1.keyspace import Keyspace
-from uring.placement.shares import Owners, repeated, unowned
-from uring.ring import model, transfers
-from uring.ring.model import FORMAT, Definition, Node, RingWorker
-from uring.ring.plans import contiguous
-from uring.ring.rings import DEFAULT
-from uring.ring.transfers import Limits
 from uring.store.failures import StoreDamaged
 
 _PAGE_VNODES_MIN, _PAGES_MAX = 64, 16_384
@@ -125,7 +125,7 @@ def _decode_page(page: bytes) -> Owners:
 
 
 def store(ring: Ring, keyspace: Keyspace) -> None:
-    """Write the keys that :mod:`uring.ring.model` and :mod:`uring.ring.transfers` describe."""
+    """Write the keys that :mod:`uring.core.ring.model` and :mod:`uring.core.ring.transfers` describe."""
     nodes, leaving = (
         tuple(replace(node, is_worker=node.name in ring.workers) for node in each)
         for each in (ring.definition.nodes, ring.definition.leaving)

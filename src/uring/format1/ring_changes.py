@@ -9,6 +9,10 @@ from itertools import count
 from attrs import frozen
 from msgspec.structs import replace
 
+from uring.core.placement.shares import Owners, unowned
+from uring.core.ring.model import FORMAT, Definition, Node, RingWorker, count_vnodes
+from uring.core.ring.plans import moved_ranges
+from uring.core.ring.transfers import Limits
 from uring.format1.commands import (
     AbandonNode,
     AddNode,
@@ -28,10 +32,6 @@ from uring.format1.commands import (
 from uring.format1.keyspace import Keyspace
 from uring.format1.placement import assign
 from uring.format1.ring import Ring, Transfer
-from uring.placement.shares import Owners, unowned
-from uring.ring.model import FORMAT, Definition, Node, RingWorker, count_vnodes
-from uring.ring.plans import moved_ranges
-from uring.ring.transfers import Limits
 
 _SIZE_MAX = 1 << 24
 _REPLICAS_MAX = 16

@@ -20,12 +20,12 @@ from typing import cast
 
 import msgspec
 
+from uring.core.keyspace.batch_deduplication import is_first_time
+from uring.core.keyspace.state import Transaction
 from uring.format1 import commands, ring, ring_changes, writes
 from uring.format1.keyspace import Keyspace, Records
 from uring.format1.ring_changes import RingChanges
 from uring.format1.tokens import Tokens
-from uring.keyspace.batch_deduplication import is_first_time
-from uring.keyspace.state import Transaction
 from uring.raft.types import Entry, EntryKind, HardState
 from uring.store.directory import JOURNAL
 from uring.store.failures import StoreDamaged

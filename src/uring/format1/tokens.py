@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 from attrs import define, field
 
-from uring.auth.tokens import RECOVERED, Token
+from uring.core.auth.tokens import RECOVERED, Token
+from uring.core.keyspace.keys import AUTH, AUTH_REVISION
 from uring.format1.commands import AddToken, RecoverToken, RemoveToken, TokenCommand, has_size
 from uring.format1.keyspace import Keyspace
 from uring.format1.writes import KEY_BYTES_MAX
-from uring.keyspace.keys import AUTH, AUTH_REVISION
 
 _TOKENS_MAX = 1024
 _PREFIXES_MAX = 16

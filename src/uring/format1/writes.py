@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 import msgspec
 from attrs import define, field
 
+from uring.core.keyspace.records import CLIENT, MISSING, KeyValue
 from uring.format1.commands import (
     Cas,
     Compare,
@@ -24,7 +25,6 @@ from uring.format1.commands import (
     has_size,
 )
 from uring.format1.keyspace import Keyspace
-from uring.keyspace.records import CLIENT, MISSING, KeyValue
 
 KEY_BYTES_MAX = 4096
 _VALUE_BYTES_MAX = 1 << 20

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from uring.client.base import BaseClient
     from uring.client.sync import Client
-    from uring.recipes.due_times import Timetable
+    from uring.core.recipes.due_times import Timetable
 
 __all__ = ["instrument"]
 

@@ -13,8 +13,8 @@ from typing import Any
 from attrs import define, field
 from msgspec import Struct
 
-from uring.keyspace import idempotency, leases
-from uring.keyspace.state_machine import Applied, StateMachine
+from uring.core.keyspace import idempotency, leases
+from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.node.context import Context
 from uring.node.members import join_history
 from uring.node.members.cluster_version import ClusterVersion

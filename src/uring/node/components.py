@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
+from uring.core.keyspace import history, leases
+from uring.core.keyspace.state_machine import RULES
+from uring.core.watch import Hub
+from uring.core.watch.recent_changes import History
 from uring.errors import Unavailable
-from uring.keyspace import history, leases
-from uring.keyspace.state_machine import RULES
 from uring.node.applier import Applier, Outcomes
 from uring.node.backup.streaming import Backups
 from uring.node.context import Context
@@ -34,8 +36,6 @@ from uring.node.requests.proposer import Proposer
 from uring.node.requests.queries import QueryRunner
 from uring.node.snapshot_transfer import SnapshotTransfers
 from uring.store.view import StateView
-from uring.watch import Hub
-from uring.watch.recent_changes import History
 
 
 class Components:

@@ -10,9 +10,9 @@ from attrs import Factory, define, field
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from uring.auth.tokens import Access
-from uring.engine.metrics import Measures
-from uring.keyspace.state_machine import StateMachine
+from uring.core.auth.tokens import Access
+from uring.core.engine.metrics import Measures
+from uring.core.keyspace.state_machine import StateMachine
 from uring.node.fail_stop import Runner
 from uring.node.interfaces import Directory, Peers, Thread
 from uring.node.members.member import MemberRecord

@@ -1,4 +1,4 @@
-"""The implementation of :class:`uring.engine.interface.Engine`: the requests of the APIs."""
+"""The implementation of :class:`uring.core.engine.interface.Engine`: the requests of the APIs."""
 
 from __future__ import annotations
 
@@ -10,14 +10,13 @@ import msgspec
 from attrs import define, field
 from twisted.internet.defer import Deferred, DeferredLock, fail
 
-from uring.auth.permissions import Permission
-from uring.auth.tokens import Access
-from uring.engine.callbacks import Check, Done, one_by_one, with_refusals
-from uring.engine.interface import Position
-from uring.engine.metrics import BackupStatus, Measures
-from uring.errors import Unavailable, UringError
-from uring.keyspace import idempotency, keys, leases
-from uring.keyspace.commands import (
+from uring.core.auth.permissions import Permission
+from uring.core.auth.tokens import Access
+from uring.core.engine.callbacks import Check, Done, one_by_one, with_refusals
+from uring.core.engine.interface import Position
+from uring.core.engine.metrics import BackupStatus, Measures
+from uring.core.keyspace import idempotency, keys, leases
+from uring.core.keyspace.commands import (
     RAISE_COUNTERS_VERSION,
     Call,
     Command,
@@ -35,10 +34,12 @@ from uring.keyspace.commands import (
     unwrapped,
     without_stamp,
 )
-from uring.keyspace.records import KeyValue
-from uring.keyspace.state import Readable
-from uring.keyspace.state_machine import RULES
-from uring.keyspace.txn_validation import only_reads
+from uring.core.keyspace.records import KeyValue
+from uring.core.keyspace.state import Readable
+from uring.core.keyspace.state_machine import RULES
+from uring.core.keyspace.txn_validation import only_reads
+from uring.core.watch import Sink, Subscription, Watch
+from uring.errors import Unavailable, UringError
 from uring.node.backup.streaming import Backup
 from uring.node.components import Components
 from uring.node.context import Context
@@ -46,7 +47,6 @@ from uring.node.members import join_history
 from uring.node.members.membership import Action
 from uring.node.monitoring.disk_probe import DiskProbe
 from uring.peers.hello import NEWEST, OLDEST
-from uring.watch import Sink, Subscription, Watch
 
 T = TypeVar("T")
 STOPPING = "the node is stopping; ask another node"

@@ -19,8 +19,8 @@ from typing import Any, NamedTuple
 from attrs import define, field
 from twisted.python.failure import Failure
 
+from uring.core.keyspace.history import PARTIAL_SNAPSHOTS_VERSION, compacted_keys, snapshot_part
 from uring.errors import stops_node_on_error
-from uring.keyspace.history import PARTIAL_SNAPSHOTS_VERSION, compacted_keys, snapshot_part
 from uring.node.context import Context
 from uring.peers.codec import decode_messages, encode_messages
 from uring.peers.framing import PeerLimits

@@ -24,10 +24,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from uring.auth import tokens
-from uring.auth.tokens import Token, digest, is_id
-from uring.engine.interface import Engine
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token, digest, is_id
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import update
 from uring.errors import UringError
 from uring.store.directory import has_data
 

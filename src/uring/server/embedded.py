@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.internet.task import deferLater
 from twisted.logger import globalLogPublisher
 
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 from uring.errors import Unavailable
 from uring.server.api_service import ApiService
 from uring.server.log_observers import UnhandledErrors

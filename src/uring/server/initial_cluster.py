@@ -16,9 +16,9 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.engine.requests import update
 from uring.errors import UringError
 from uring.node.members import join_history
 from uring.node.members.bootstrap import Bootstrap

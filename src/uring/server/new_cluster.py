@@ -10,9 +10,9 @@ from __future__ import annotations
 import os
 import time
 
-from uring.keyspace.state import Readable, Transaction
-from uring.keyspace.state_machine import StateMachine
-from uring.keyspace.successor_revision import REVISION_MAX, clock_revision
+from uring.core.keyspace.state import Readable, Transaction
+from uring.core.keyspace.state_machine import StateMachine
+from uring.core.keyspace.successor_revision import REVISION_MAX, clock_revision
 from uring.node.members.member import MemberRecord
 from uring.raft.types import ConfState, HardState
 from uring.server.restored_owners import replace_owners

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace.state_machine import StateMachine
 from uring.node.applier import apply_batch
 from uring.node.members.cluster_version import VERSION, require_support
 from uring.node.members.member import decode_member, load_member

@@ -14,19 +14,27 @@ from itertools import groupby
 import msgspec
 from attrs import define, field
 
-from uring.keyspace import keys, leases
-from uring.keyspace.commands import Grant, Lease, Put
-from uring.keyspace.keys import Batch, after
-from uring.keyspace.limits import LEASES_MAX
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.keyspace.state import Readable, Transaction
-from uring.keyspace.state_machine import RULES
-from uring.keyspace.work_budget import Work
-from uring.partitions.model import PREFIX, Ownership, Partitions, Stopped, load, name_of, stored
-from uring.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
-from uring.recipes.locks import is_in_queue, is_lock_key, lock_key
-from uring.recipes.partitions import kind_of
-from uring.recipes.timers import ClaimInfo, Keys
+from uring.core.keyspace import keys, leases
+from uring.core.keyspace.commands import Grant, Lease, Put
+from uring.core.keyspace.keys import Batch, after
+from uring.core.keyspace.limits import LEASES_MAX
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.keyspace.state import Readable, Transaction
+from uring.core.keyspace.state_machine import RULES
+from uring.core.keyspace.work_budget import Work
+from uring.core.partitions.model import (
+    PREFIX,
+    Ownership,
+    Partitions,
+    Stopped,
+    load,
+    name_of,
+    stored,
+)
+from uring.core.recipes.ephemeral_keys import claims_of, is_running, is_worker_key
+from uring.core.recipes.locks import is_in_queue, is_lock_key, lock_key
+from uring.core.recipes.partitions import kind_of
+from uring.core.recipes.timers import ClaimInfo, Keys
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:

@@ -9,7 +9,7 @@ from typing import Any
 from attrs import evolve, field, frozen
 from twisted.logger import Logger
 
-from uring.auth.tokens import Access
+from uring.core.auth.tokens import Access
 from uring.peers.address import is_local, listener
 from uring.peers.shared_secret import Secret
 from uring.peers.tls import ClientTls, Files, PeerTls

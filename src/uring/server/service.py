@@ -18,7 +18,9 @@ from twisted.internet.defer import DeferredList
 import uring
 from uring.api.etcd.server import Publication
 from uring.api.schema import timer_charts
-from uring.auth.tokens import INITIAL, Token
+from uring.core.auth.tokens import INITIAL, Token
+from uring.core.partitions.keeper import Keeper
+from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.node.backup.directory import Archive
 from uring.node.backup.schedule import PeriodicBackups
 from uring.node.context import Context
@@ -27,13 +29,11 @@ from uring.node.members.cluster_version import VERSION
 from uring.node.monitoring.disk_probe import DiskProbe
 from uring.node.node import Node
 from uring.node.settings import NodeSettings
-from uring.partitions.keeper import Keeper
 from uring.peers.address import client_endpoint, client_url
 from uring.peers.hello import NEWEST, OLDEST, Hello
 from uring.peers.mesh import Mesh
 from uring.raft.rawnode import RawNode
 from uring.raft.settings import RaftSettings
-from uring.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.server import admin_token, initial_cluster
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest

@@ -16,7 +16,7 @@ from twisted.internet.protocol import Factory
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from uring.diagnosis.procfs import Machine, Process
+from uring.core.diagnosis.procfs import Machine, Process
 from uring.node.backup.directory import Archive, ArchiveError
 from uring.node.members.cluster_version import VERSION, require_support
 from uring.peers.address import advertised, listener, listening

@@ -18,7 +18,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import blockingCallFromThread
 
 from uring.client.endpoint_override import redirected_to
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 from uring.server.embedded import EmbeddedNode
 
 T = TypeVar("T")

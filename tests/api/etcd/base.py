@@ -11,8 +11,8 @@ from hpack import Decoder, Encoder
 
 from tests.support.http import RawClient, SiteTestCase
 from uring.api.etcd.server import EtcdFactory
-from uring.etcd_protocol.encoding import Message, decode, encode
-from uring.etcd_protocol.http2_frames import (
+from uring.core.etcd_protocol.encoding import Message, decode, encode
+from uring.core.etcd_protocol.http2_frames import (
     END_HEADERS,
     END_STREAM,
     HEAD,

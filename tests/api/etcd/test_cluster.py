@@ -11,9 +11,9 @@ from tests.api.etcd.base import EtcdTestCase, b64
 from tests.support.fake_engine import FakeEngine
 from uring.api.etcd.cluster import members, publish
 from uring.api.etcd.server import Publication
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
 from uring.errors import NoLeader
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
 
 
 class MemberTests(EtcdTestCase):

@@ -16,10 +16,9 @@ from uring.api.etcd import grpc, http2
 from uring.api.etcd.calls import ELECTION_SECONDS
 from uring.api.etcd.http2 import PONG_SECONDS
 from uring.api.websocket.protocol import SessionFactory
-from uring.auth.tokens import RETRIES_MAX
-from uring.errors import NoLeader, OutcomeUnknown
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.http2_frames import (
+from uring.core.auth.tokens import RETRIES_MAX
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.http2_frames import (
     ACK,
     END_HEADERS,
     END_STREAM,
@@ -33,7 +32,8 @@ from uring.etcd_protocol.http2_frames import (
     Reason,
     frame,
 )
-from uring.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.errors import NoLeader, OutcomeUnknown
 
 PUT = m.PutRequest(b"a", b"1")
 

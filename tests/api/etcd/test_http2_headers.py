@@ -7,7 +7,7 @@ from hpack import Decoder, Encoder
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.api.etcd.http2_headers import HeaderDecoder
-from uring.etcd_protocol.http2_frames import Http2Error
+from uring.core.etcd_protocol.http2_frames import Http2Error
 
 
 class HeaderDecoderTests(SynchronousTestCase):

@@ -11,12 +11,12 @@ from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient
 from uring.api.etcd import calls
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.engine.requests import update
+from uring.core.keyspace import keys
+from uring.core.keyspace.commands import Txn
 from uring.errors import NoLeader, OutcomeUnknown
-from uring.keyspace import keys
-from uring.keyspace.commands import Txn
 
 
 class KeyTests(EtcdTestCase):

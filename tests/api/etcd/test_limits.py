@@ -7,12 +7,12 @@ from functools import partial
 from tests.api.etcd.base import EtcdTestCase, b64
 from tests.support.commands import put
 from uring.api.etcd import large_responses
-from uring.auth import tokens
-from uring.engine.requests import update, write
-from uring.etcd_protocol import encoding
-from uring.etcd_protocol import messages as m
-from uring.keyspace import keys
-from uring.keyspace.commands import Put
+from uring.core.auth import tokens
+from uring.core.engine.requests import update, write
+from uring.core.etcd_protocol import encoding
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace import keys
+from uring.core.keyspace.commands import Put
 
 RING = "\0uring/ring/"
 

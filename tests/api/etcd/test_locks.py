@@ -15,10 +15,10 @@ from tests.support.fake_engine import FakeEngine
 from uring.api.etcd import locks
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.lease import revoke
-from uring.engine.requests import read, write
+from uring.core.engine.requests import read, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Grant, Revoke
 from uring.errors import DiskFull, NoLeader, OutcomeUnknown, Unauthorized
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Grant, Revoke
 
 
 class LockTestCase(SynchronousTestCase):

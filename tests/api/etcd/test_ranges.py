@@ -14,12 +14,12 @@ from tests.support.fake_engine import FakeEngine
 from uring.api.etcd import grpc, ranges
 from uring.api.etcd.key_encoding import encode_key
 from uring.api.etcd.kv import to_kv
-from uring.engine.requests import write
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import encode
-from uring.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
-from uring.keyspace.commands import Compact
-from uring.keyspace.records import KeyValue, make_record
+from uring.core.engine.requests import write
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import encode
+from uring.core.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
+from uring.core.keyspace.commands import Compact
+from uring.core.keyspace.records import KeyValue, make_record
 
 ALL = m.RangeRequest(b"k", b"l")
 NUMBERS = st.integers(0, 62).flatmap(lambda bits: st.integers(1 << bits, (2 << bits) - 1))

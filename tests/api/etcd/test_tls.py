@@ -12,8 +12,8 @@ from twisted.internet.ssl import Certificate, optionsForClientTLS
 from contrib.certificates import Authority
 from tests.api.etcd.base import EtcdTestCase, b64
 from tests.support.http import RawClient
-from uring.etcd_protocol.http2_frames import Kind, frame
-from uring.etcd_protocol.messages import PutRequest, PutResponse
+from uring.core.etcd_protocol.http2_frames import Kind, frame
+from uring.core.etcd_protocol.messages import PutRequest, PutResponse
 from uring.peers.tls import ClientTls, Files
 from uring.server.shared_port import PeerOrHttpFactory
 

@@ -8,12 +8,12 @@ import json
 from hpack import Decoder
 
 from tests.api.etcd.base import EtcdTestCase, b64
-from uring.auth import tokens
-from uring.engine.requests import update
+from uring.core.auth import tokens
+from uring.core.engine.requests import update
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import encode
+from uring.core.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, SETTING, Kind, frame
 from uring.errors import NoLeader
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import encode
-from uring.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, SETTING, Kind, frame
 
 PUT = m.PutRequest(b"a", b"1")
 

@@ -15,19 +15,19 @@ from uring.api.etcd.calls import receive
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.server import PROGRESS_SECONDS
 from uring.api.etcd.watch import NO_WATCH, WATCHES_MAX, WatchStream
-from uring.engine.requests import write
-from uring.errors import NoLeader
-from uring.etcd_protocol.encoding import decode
-from uring.etcd_protocol.messages import (
+from uring.core.engine.requests import write
+from uring.core.etcd_protocol.encoding import decode
+from uring.core.etcd_protocol.messages import (
     Empty,
     WatchCancelRequest,
     WatchCreateRequest,
     WatchRequest,
     WatchResponse,
 )
-from uring.keyspace.commands import Command, Compact, Txn
-from uring.watch.recent_changes import PIECE_BYTES
-from uring.watch.timeouts import STALL_SECONDS
+from uring.core.keyspace.commands import Command, Compact, Txn
+from uring.core.watch.recent_changes import PIECE_BYTES
+from uring.core.watch.timeouts import STALL_SECONDS
+from uring.errors import NoLeader
 
 
 @define(eq=False)

@@ -13,13 +13,13 @@ from attrs import evolve
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.diagnosis.results import answer, dead, gone, line, silent
+from tests.core.diagnosis.results import answer, dead, gone, line, silent
 from uring.cli.commands.doctor import doctor
 from uring.cli.doctor import local_node as module
 from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
-from uring.diagnosis.cluster_view import ClusterView
-from uring.diagnosis.findings import Finding, Kind
-from uring.diagnosis.procfs import Machine, Process, is_here
+from uring.core.diagnosis.cluster_view import ClusterView
+from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.diagnosis.procfs import Machine, Process, is_here
 from uring.peers.address import listening
 from uring.store.directory import JOURNAL, LOCK
 

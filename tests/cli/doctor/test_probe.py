@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.client.transport.test_blocking import Server
 from uring.cli.node_probe import probe_all
 from uring.cli.settings import Settings
-from uring.diagnosis.cluster_view import Outcome
+from uring.core.diagnosis.cluster_view import Outcome
 
 
 class OutcomeTests(SynchronousTestCase):

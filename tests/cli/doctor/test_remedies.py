@@ -4,7 +4,7 @@ from attrs import evolve
 from click.core import ParameterSource
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.diagnosis.results import (
+from tests.core.diagnosis.results import (
     TWO_LEFT,
     address,
     answer,
@@ -18,8 +18,8 @@ from tests.diagnosis.results import (
 )
 from uring.cli.doctor.report import _with_options
 from uring.cli.settings import Settings, Source
-from uring.diagnosis.cluster_view import Outcome, ProbeResult
-from uring.diagnosis.findings import Kind
+from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
+from uring.core.diagnosis.findings import Kind
 from uring.utils.runtime.errors import tls_failed
 
 

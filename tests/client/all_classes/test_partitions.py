@@ -5,8 +5,8 @@ import threading
 from tests.client.all_classes.base import for_all_classes
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
+from uring.core.recipes.partitions import partition_number
 from uring.errors import NotFound
-from uring.recipes.partitions import partition_number
 
 
 @for_all_classes()

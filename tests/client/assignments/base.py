@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import formatEvent, globalLogPublisher
 
 from tests.client.locks.test_locks import MemoryClusterTestCase
-from uring.partitions.keeper import SETTLE_SECONDS, Keeper
+from uring.core.partitions.keeper import SETTLE_SECONDS, Keeper
 
 TTL = 3.0
 SETTLED = SETTLE_SECONDS + 0.3

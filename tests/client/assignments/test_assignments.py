@@ -4,8 +4,8 @@ from collections import Counter
 
 from tests.client.assignments.base import SETTLED, AssignmentsTestCase
 from uring.client import AssignmentInfo, LockLost, compare, put_op
+from uring.core.recipes.assignments import COUNT_MAX, Keys
 from uring.errors import BadRequest
-from uring.recipes.assignments import COUNT_MAX, Keys
 
 NAMES = [f"bot/{number}" for number in range(40)]
 

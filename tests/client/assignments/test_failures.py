@@ -15,8 +15,8 @@ from uring.client.assignments.runner import RECOVERED_SECONDS, RETURNED, STUCK, 
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.assignments import Keys
 from uring.errors import Unavailable
-from uring.recipes.assignments import Keys
 
 
 class Fatal(BaseException):

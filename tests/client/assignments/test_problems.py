@@ -11,8 +11,8 @@ from uring.client import Client
 from uring.client.assignments import follower
 from uring.client.assignments.runner import RECOVERED_SECONDS, STUCK_SECONDS
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.problems import PREFIX
 from uring.errors import BadRequest, Forbidden
-from uring.recipes.problems import PREFIX
 from uring.testing import start_node
 
 

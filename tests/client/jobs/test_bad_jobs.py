@@ -17,11 +17,11 @@ from uring.client.jobs.batching import Writer
 from uring.client.jobs.job import STUCK_MAX
 from uring.client.jobs.schedules import runner
 from uring.client.jobs.schedules.claim_order import STAND_INS_MAX
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
+from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
+from uring.core.recipes.schedules.state import Attempt, State, encode
 from uring.errors import Forbidden, Unavailable
-from uring.recipes.due_times import Timetable
-from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, TIMED_OUT
-from uring.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
-from uring.recipes.schedules.state import Attempt, State, encode
 
 CRASH, HANG, SLEEP = "crash", "hang", "sleep"
 

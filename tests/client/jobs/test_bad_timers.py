@@ -14,12 +14,12 @@ from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client.configuration import TIMEOUT_SECONDS
 from uring.client.jobs.timers import due_queue
 from uring.client.jobs.timers.changes import as_operations
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP
+from uring.core.recipes.schedules.keys import STATE, WORKER
+from uring.core.recipes.schedules.state import WorkerInfo as ScheduleWorker
+from uring.core.recipes.timers import ClaimInfo, Entry, Record, WorkerInfo
 from uring.errors import Unavailable
-from uring.recipes.due_times import Timetable
-from uring.recipes.retry_and_crash_rules import GIVEN_UP
-from uring.recipes.schedules.keys import STATE, WORKER
-from uring.recipes.schedules.state import WorkerInfo as ScheduleWorker
-from uring.recipes.timers import ClaimInfo, Entry, Record, WorkerInfo
 
 ONCE = Timetable(None, None, "UTC")
 YEAR = 366 * 86400

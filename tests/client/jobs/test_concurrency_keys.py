@@ -11,9 +11,9 @@ from uring.client import Snooze, delete_op, put_op
 from uring.client.jobs.timers import backlogs
 from uring.client.jobs.timers.backlogs import KEY_PAGE, SCAN_PAGE
 from uring.client.jobs.timers.changes import as_operations
-from uring.keyspace.commands import Compact
-from uring.recipes.keyed_timers import PERIOD_MS
-from uring.recipes.timers import Record
+from uring.core.keyspace.commands import Compact
+from uring.core.recipes.keyed_timers import PERIOD_MS
+from uring.core.recipes.timers import Record
 
 
 class KeyedTestCase(TimersTestCase):

@@ -2,7 +2,7 @@
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client.jobs.error_text import TRACEBACK_LENGTH
-from uring.recipes.timer_history import EVENTS_MAX, TRACEBACKS_MAX
+from uring.core.recipes.timer_history import EVENTS_MAX, TRACEBACKS_MAX
 
 
 class HistoryTests(TimersTestCase):

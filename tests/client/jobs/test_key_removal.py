@@ -7,7 +7,7 @@ from tests.client.jobs.test_timers import KEYS
 from uring.client import delete_op, put_op
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.key_removal import remove_keys
-from uring.recipes.timers import Record
+from uring.core.recipes.timers import Record
 
 
 class KeyRemovalTests(KeyedTestCase):

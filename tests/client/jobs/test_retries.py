@@ -7,8 +7,8 @@ from twisted.internet.defer import Deferred
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import GiveUp, Snooze
 from uring.client.jobs.retry_options import Options
+from uring.core.recipes.timers import Record
 from uring.errors import UringError
-from uring.recipes.timers import Record
 
 
 class RetriesTestCase(TimersTestCase):

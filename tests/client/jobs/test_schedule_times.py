@@ -7,7 +7,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from uring.client.jobs.time_arguments import make_timetable
-from uring.recipes.schedules.state import State, encode
+from uring.core.recipes.schedules.state import State, encode
 
 
 def ms(text):

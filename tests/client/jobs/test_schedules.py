@@ -9,9 +9,9 @@ from uring.client.jobs.batching import Writer
 from uring.client.jobs.schedules.claim_order import Offer, Ranking, digest
 from uring.client.jobs.time_arguments import make_timetable
 from uring.client.results import Item
+from uring.core.recipes.schedules.keys import STATE
+from uring.core.recipes.schedules.state import State, WorkerInfo, encode
 from uring.errors import BadRequest
-from uring.recipes.schedules.keys import STATE
-from uring.recipes.schedules.state import State, WorkerInfo, encode
 
 
 class SchedulesTestCase(MemoryClusterTestCase):

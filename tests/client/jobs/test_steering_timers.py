@@ -6,7 +6,7 @@ from twisted.logger import capturedLogs
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import put_op
 from uring.client.jobs.timers.pausing import PauseFollower
-from uring.recipes.timers import WorkerInfo
+from uring.core.recipes.timers import WorkerInfo
 
 
 class PauseTests(TimersTestCase):

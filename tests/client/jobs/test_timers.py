@@ -8,9 +8,9 @@ from tests.selection import slow
 from uring.client import Snooze, put_op
 from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import PAGE
-from uring.keyspace.commands import Compact
-from uring.recipes.due_times import Timetable
-from uring.recipes.timers import ClaimInfo, Entry, Keys, Record
+from uring.core.keyspace.commands import Compact
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timers import ClaimInfo, Entry, Keys, Record
 
 KEYS = Keys("set")
 

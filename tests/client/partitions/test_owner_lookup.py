@@ -14,8 +14,8 @@ from uring.client.partitions.owner_lookup import OwnerMap
 from uring.client.watches import followed_keys
 from uring.client.watches.subscription import Subscription
 from uring.client.watches.watch import News, Snapshot
+from uring.core.recipes.partitions import partition_number
 from uring.errors import NotFound
-from uring.recipes.partitions import partition_number
 from uring.utils.runtime.base import Condition
 
 

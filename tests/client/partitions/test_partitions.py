@@ -12,8 +12,8 @@ from tests.client.locks.test_locks import MemoryClusterTestCase
 from tests.selection import slow
 from uring.client import LockLost, Partition, Partitions, TxnResult
 from uring.client.key_calls import KeyCalls
+from uring.core.partitions.keeper import SETTLE_SECONDS, Keeper
 from uring.errors import BadRequest, NotFound
-from uring.partitions.keeper import SETTLE_SECONDS, Keeper
 
 TTL = 3.0
 

@@ -8,11 +8,11 @@ from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client.key_calls import KeyCalls
 from uring.client.partitions.worker import Membership
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.engine.requests import read
+from uring.core.engine.requests import read
+from uring.core.partitions.model import load, partitions_range
+from uring.core.partitions.move_history import read_moves
+from uring.core.recipes.problems import PREFIX
 from uring.errors import BadRequest, Forbidden, Unauthorized
-from uring.partitions.model import load, partitions_range
-from uring.partitions.move_history import read_moves
-from uring.recipes.problems import PREFIX
 
 
 def refusing(error):

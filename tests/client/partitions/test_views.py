@@ -8,13 +8,13 @@ from twisted.internet.defer import Deferred, succeed
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
 from uring.client import Partition
-from uring.diagnosis.cluster_view import ProbeResult
-from uring.diagnosis.partitions_and_rings import check_work
-from uring.engine.requests import read
-from uring.keyspace.commands import Range
-from uring.keyspace.keys import after
-from uring.partitions.model import PREFIX
-from uring.partitions.views import ranges, view_all
+from uring.core.diagnosis.cluster_view import ProbeResult
+from uring.core.diagnosis.partitions_and_rings import check_work
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import after
+from uring.core.partitions.model import PREFIX
+from uring.core.partitions.views import ranges, view_all
 
 
 class ViewTests(PartitionsTestCase):

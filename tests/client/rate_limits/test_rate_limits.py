@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred
 from tests.client.jobs.test_timers import TimersTestCase
 from tests.selection import slow
 from uring.client import RateLimited
-from uring.recipes import rate_limits
-from uring.recipes.rate_limits import PREFIX, State
+from uring.core.recipes import rate_limits
+from uring.core.recipes.rate_limits import PREFIX, State
 
 
 class RateLimitTestCase(TimersTestCase):

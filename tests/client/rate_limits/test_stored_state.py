@@ -16,7 +16,7 @@ from uring.cli.commands.export import Export
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
 from uring.client import RateLimited, delete_op
-from uring.recipes.rate_limits import PREFIX
+from uring.core.recipes.rate_limits import PREFIX
 
 RELEASE_0_5_1 = "436262e6"
 MODULES = ("recipes.rate_limits", "client.rate_limits.storage", "client.rate_limits.rate_limit")

@@ -16,8 +16,8 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import asyncio as async_client
 from uring.client.sync import Client
+from uring.core.recipes.timers import Keys
 from uring.integrations.sqlalchemy import AsyncDatabase, Database
-from uring.recipes.timers import Keys
 
 
 class JobTestCase(DatabaseTestCase):

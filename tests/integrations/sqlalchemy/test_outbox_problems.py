@@ -8,10 +8,10 @@ from sqlalchemy.exc import OperationalError
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cluster
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
+from uring.core.recipes.problems import PREFIX
 from uring.errors import Unavailable
 from uring.integrations.sql import outbox_problems, outbox_sweeper
 from uring.integrations.sql.outbox_table import OutboxTable
-from uring.recipes.problems import PREFIX
 
 
 @slow

@@ -16,12 +16,12 @@ from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, endpoint_override
 from uring.client.jobs.timers.changes import change_timers
 from uring.client.sync import Client
+from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
 from uring.integrations.sql import outbox, outbox_fences, outbox_relay
 from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key
 from uring.integrations.sql.outbox_table import OutboxTable, timer_digest
 from uring.integrations.sqlalchemy import Database
-from uring.recipes.timers import Keys, Record
 
 UNLESS_WAITING = {"after": 60, "replace": "unless_waiting"}
 

@@ -8,7 +8,7 @@ from tests.long.partitions.journal import now
 from tests.long.partitions.workers import PATIENCE_SECONDS
 from tests.long.runner import spread
 from tests.support.waiting import until
-from uring.recipes import assignments, partitions
+from uring.core.recipes import assignments, partitions
 
 IDLE_SECONDS, NEW_ITEMS = 5, 100
 NEW_ITEM_SECONDS, TAKEOVER_SECONDS = 0.2, 1.0

@@ -6,7 +6,7 @@ from contextlib import closing
 
 from tests.long.faults.nodes import Cluster
 from tests.support.waiting import TimedOut
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace.state_machine import StateMachine
 from uring.store.directory import open_directory
 from uring.store.failures import DirectoryError, StoreFailed
 

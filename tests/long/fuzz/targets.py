@@ -33,24 +33,24 @@ from uring.api.schema.decode import decode_list
 from uring.api.site import make_site
 from uring.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.api.websocket.session import Session
-from uring.errors import BadRequest
-from uring.etcd_protocol import encoding as etcd
-from uring.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, PREFACE, Kind, frame
-from uring.etcd_protocol.messages import (
+from uring.core.etcd_protocol import encoding as etcd
+from uring.core.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, PREFACE, Kind, frame
+from uring.core.etcd_protocol.messages import (
     PutRequest,
     RequestOp,
     TxnRequest,
     WatchCreateRequest,
     WatchRequest,
 )
-from uring.keyspace import changes
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Command, Compare, Grant, Once, Put, Txn
-from uring.keyspace.entry_encoding import Proposal, ProposalError
-from uring.keyspace.entry_encoding import decode as decode_proposal
-from uring.keyspace.entry_encoding import encode as encode_proposal
-from uring.keyspace.records import CLIENT, new_record
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace import changes
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Command, Compare, Grant, Once, Put, Txn
+from uring.core.keyspace.entry_encoding import Proposal, ProposalError
+from uring.core.keyspace.entry_encoding import decode as decode_proposal
+from uring.core.keyspace.entry_encoding import encode as encode_proposal
+from uring.core.keyspace.records import CLIENT, new_record
+from uring.core.keyspace.state_machine import StateMachine
+from uring.errors import BadRequest
 from uring.node.members.member import MemberRecord, decode_member, encode_member
 from uring.peers import codec, messages
 from uring.peers.address import parse as parse_address

@@ -8,8 +8,8 @@ from itertools import count, product
 
 from attrs import frozen
 
+from tests.core.partitions.fleet import Fleet, zipf
 from tests.long.runner import Parser
-from tests.partitions.fleet import Fleet, zipf
 
 SIZES = ((128, 4), (128, 8), (128, 16), (128, 32), (256, 8), (256, 16), (1024, 32))
 LARGE = (10_000, 200)

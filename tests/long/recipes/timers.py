@@ -16,7 +16,7 @@ from tests.long.recipes import start_worker
 from tests.long.runner import spread
 from tests.support.programs import paused, stop_all
 from tests.support.waiting import wait_until
-from uring.recipes.timers import Keys
+from uring.core.recipes.timers import Keys
 
 KEYS = Keys("reminders")
 WORKERS = 4

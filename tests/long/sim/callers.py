@@ -22,13 +22,13 @@ from tests.long.sim.process import address
 from tests.long.sim.ring import SIZE
 from tests.long.sim.sockets import Program
 from tests.long.sim.tokens import ADMIN, PREFIXED, text_of
-from uring.auth import tokens
 from uring.client import put_op
 from uring.client.partitions import operator_actions
+from uring.core.auth import tokens
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.keys import AUTH
+from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.errors import UringError
-from uring.keyspace.changes import Change
-from uring.keyspace.keys import AUTH
-from uring.keyspace.records import CLIENT, KeyValue
 
 if TYPE_CHECKING:
     from tests.long.sim.world import World

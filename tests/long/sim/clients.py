@@ -12,8 +12,7 @@ from tests.long.sim.linearizable import Operation
 from tests.support.commands import cas, delete, get, put, single, value
 from uring.api.client_limits import Limits
 from uring.api.websocket.session import Session
-from uring.errors import OutcomeUnknown, Unavailable, UringError
-from uring.keyspace.commands import (
+from uring.core.keyspace.commands import (
     Command,
     Compare,
     DeleteRange,
@@ -24,7 +23,8 @@ from uring.keyspace.commands import (
     Txn,
     TxnResult,
 )
-from uring.keyspace.idempotency import STAMP_EXPIRED
+from uring.core.keyspace.idempotency import STAMP_EXPIRED
+from uring.errors import OutcomeUnknown, Unavailable, UringError
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -9,9 +9,9 @@ from tests.long.sim.linearizable import offending_keys
 from tests.long.sim.process import ELECTION_TICKS, TICK, address
 from tests.long.sim.properties import Violation
 from tests.support.commands import get, put, single
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import Range
 from uring.errors import OutcomeUnknown, Overloaded, StillLearning, UringError
-from uring.keyspace import leases
-from uring.keyspace.commands import Range
 from uring.raft.messages import TimeoutNow
 
 if TYPE_CHECKING:

@@ -12,9 +12,8 @@ from attrs import define, field
 from tests.long.sim.clock import TURN_SECONDS
 from tests.long.sim.process import TICK
 from tests.support.commands import put, single
-from uring.errors import UringError
-from uring.keyspace import leases
-from uring.keyspace.commands import (
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import (
     Command,
     Expire,
     Grant,
@@ -24,7 +23,8 @@ from uring.keyspace.commands import (
     Refused,
     Revoke,
 )
-from uring.keyspace.records import CLIENT, KeyValue
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.errors import UringError
 from uring.node.requests import command_batches as proposals
 
 if TYPE_CHECKING:

@@ -10,17 +10,17 @@ from unittest.mock import patch
 
 from tests.long.sim import stores
 from uring.api.schema import watch_events
-from uring.keyspace import batch_deduplication, idempotency, state_machine
-from uring.keyspace import history as records
-from uring.keyspace.work_budget import Budget
+from uring.core.keyspace import batch_deduplication, idempotency, state_machine
+from uring.core.keyspace import history as records
+from uring.core.keyspace.work_budget import Budget
+from uring.core.ring import handoffs
+from uring.core.watch import hub, large_batches, recent_changes
 from uring.node import applier, outgoing_messages, snapshot_transfer
 from uring.node.maintenance import lease_expiry
 from uring.node.maintenance import log_compaction as compaction
 from uring.node.requests import command_batches as proposals
 from uring.node.requests import queries
-from uring.ring import handoffs
 from uring.store import database, state, value_log
-from uring.watch import hub, large_batches, recent_changes
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""

@@ -20,9 +20,9 @@ from tests.long.sim.remote import Remote
 from tests.long.sim.sockets import Program
 from tests.long.sim.tokens import ADMIN, PREFIXED, text_of
 from uring.client import Lock, LockLost, put_op
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.records import CLIENT
 from uring.errors import UringError
-from uring.keyspace.changes import Change
-from uring.keyspace.records import CLIENT
 
 if TYPE_CHECKING:
     from tests.long.sim.world import World

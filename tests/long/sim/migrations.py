@@ -32,11 +32,11 @@ from uring.cli.exit_codes import Stop
 from uring.cli.import_export.file_format import read_records
 from uring.cli.import_export.importer import Import
 from uring.client.transactions import delete_op
+from uring.core.keyspace import history, keys, leases
+from uring.core.keyspace.commands import Put, RaiseCounters
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.keyspace.successor_revision import EPOCH, clock_revision
 from uring.errors import UringError
-from uring.keyspace import history, keys, leases
-from uring.keyspace.commands import Put, RaiseCounters
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.keyspace.successor_revision import EPOCH, clock_revision
 from uring.node.backup.backup_file import BackupReader
 from uring.server import new_cluster, recover, restore
 

@@ -17,11 +17,11 @@ from tests.long.sim.network import SimMesh
 from tests.long.sim.properties import Violation
 from tests.long.sim.replicas import WatchedNode, WatchedStateMachine
 from tests.long.sim.stores import Crashed, Files, open_files
+from uring.core.partitions.keeper import Keeper
 from uring.node.context import Context
 from uring.node.fail_stop import ProgramTooOld
 from uring.node.members.cluster_version import VERSION
 from uring.node.settings import NodeSettings
-from uring.partitions.keeper import Keeper
 from uring.raft.rawnode import RawNode
 from uring.raft.settings import RaftSettings
 from uring.store.failures import DirectoryError, StoreFailed

@@ -12,12 +12,12 @@ from attrs import frozen
 
 from tests.long.sim.leveldb import digest
 from tests.long.sim.ring import RingHistory
-from uring.keyspace.batch_deduplication import _INSTANCE_SHIFT, IN_ORDER_VERSION
-from uring.keyspace.changes import Change
-from uring.keyspace.entry_encoding import decode
-from uring.keyspace.history import compacted_keys
-from uring.keyspace.records import CLIENT
-from uring.keyspace.state_machine import Applied, StateMachine
+from uring.core.keyspace.batch_deduplication import _INSTANCE_SHIFT, IN_ORDER_VERSION
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.entry_encoding import decode
+from uring.core.keyspace.history import compacted_keys
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.node.applier import Outcomes
 from uring.node.context import Context
 from uring.node.node import Node

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 from attrs import define, field
 
 from tests.long.sim.actors import Repeater, spawn
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.records import KeyValue
+from uring.core.ring import plans, views
+from uring.core.ring.handoffs import ABANDON
+from uring.core.ring.model import Node, Ring, different, load, ring_range
+from uring.core.ring.plans import NewNode, RingChange
+from uring.core.ring.rings import DEFAULT, Rings
 from uring.errors import UringError
-from uring.keyspace.changes import Change
-from uring.keyspace.records import KeyValue
-from uring.ring import plans, views
-from uring.ring.handoffs import ABANDON
-from uring.ring.model import Node, Ring, different, load, ring_range
-from uring.ring.plans import NewNode, RingChange
-from uring.ring.rings import DEFAULT, Rings
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

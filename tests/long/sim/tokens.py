@@ -12,14 +12,14 @@ from msgspec.structs import replace
 from tests.long.sim.actors import Repeater, spawn
 from tests.support.commands import get, put, single
 from uring.api.authorization import Guard
-from uring.auth import tokens
-from uring.auth.tokens import Token
-from uring.engine.interface import Engine
-from uring.engine.requests import read, update
+from uring.core.auth import tokens
+from uring.core.auth.tokens import Token
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, update
+from uring.core.keyspace.commands import Put, PutResult
+from uring.core.keyspace.entry_encoding import Proposal, encode
+from uring.core.keyspace.keys import AUTH
 from uring.errors import UringError
-from uring.keyspace.commands import Put, PutResult
-from uring.keyspace.entry_encoding import Proposal, encode
-from uring.keyspace.keys import AUTH
 from uring.peers.messages import Forward
 
 if TYPE_CHECKING:

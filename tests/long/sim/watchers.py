@@ -14,13 +14,13 @@ from attrs import define, field
 from tests.long.sim.clients import KEYS
 from tests.long.sim.ring import PREFIX
 from uring.api.schema.watch_events import read_keys, read_ring
+from uring.core.keyspace import history
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import UringError
-from uring.keyspace import history
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
-from uring.watch import Notification, Subscription, Watch
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -40,7 +40,7 @@ from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
 from tests.long.sim.tokens import Registrar, first_tokens
 from tests.long.sim.versions import Upgrade
 from tests.long.sim.watchers import Watcher
-from uring.keyspace.changes import Change
+from uring.core.keyspace.changes import Change
 from uring.node.members.member import MemberRecord, encode_member
 from uring.raft.encoding import seal
 from uring.raft.membership import encode_conf_change

@@ -13,7 +13,7 @@ from tests.long.upgrade.keyed_program import EVENTS, GO, TIMERS
 from tests.long.upgrade.programs import CURRENT
 from tests.support.programs import environment_for, paused, stop_all
 from tests.support.waiting import wait_until
-from uring.recipes.timers import Keys
+from uring.core.recipes.timers import Keys
 
 KEYS = Keys(TIMERS)
 WAITING = "earlier", "later", "cancelled"

@@ -18,7 +18,7 @@ from tests.support.nodes import form
 from tests.support.programs import Program, environment_for
 from tests.support.waiting import TimedOut, until
 from uring.client import Client
-from uring.keyspace.state_machine import StateMachine
+from uring.core.keyspace.state_machine import StateMachine
 from uring.node.members.cluster_version import VERSION
 from uring.store.directory import open_directory
 

@@ -13,7 +13,7 @@ from attrs import define
 from twisted.web.http import Request
 
 from uring.api.rest.base_routes import Routes, sized
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 from uring.errors import NotFound
 
 POLICY = (

@@ -15,9 +15,9 @@ from uring.api.authentication import Authenticator, certificate_name
 from uring.api.authorization import Guard
 from uring.api.etcd import errors
 from uring.api.etcd.response_header import header
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol import messages as m
 from uring.errors import Unauthorized
-from uring.etcd_protocol import messages as m
 
 
 @define(eq=False)

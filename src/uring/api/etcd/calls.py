@@ -13,10 +13,10 @@ from uring.api.etcd.errors import NO_LEADER, translate
 from uring.api.etcd.method_table import Method
 from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver, Stream
-from uring.engine.interface import Engine
-from uring.engine.requests import until_served
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import until_served
+from uring.core.etcd_protocol.encoding import Message
 from uring.errors import NoLeader
-from uring.etcd_protocol.encoding import Message
 
 ELECTION_SECONDS = 2.0
 """The time for the election of a leader.  Clients that give up earlier use another node."""

@@ -12,14 +12,14 @@ from urllib.parse import urlsplit
 from uring.api.etcd import errors
 from uring.api.etcd.response_header import header
 from uring.api.schema.decode import check_address
-from uring.auth.permissions import ADMIN
-from uring.engine.interface import Engine
-from uring.engine.requests import ATTEMPTS, update, write
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import ATTEMPTS, update, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import MISSING, SYSTEM, KeyValue
 from uring.errors import BadRequest, Conflict, NotFound, Overloaded
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Compare, Put, Range, RangeResult, Txn
-from uring.keyspace.keys import after
-from uring.keyspace.records import MISSING, SYSTEM, KeyValue
 
 _URLS = SYSTEM + b"etcd/"
 """The prefix of the keys with the URLs of the members; the ID follows."""

@@ -7,9 +7,9 @@ from typing import ClassVar
 from twisted.logger import Logger
 
 from uring import errors
+from uring.core.etcd_protocol.encoding import DecodingError, TooManyFields
+from uring.core.etcd_protocol.messages import Code
 from uring.errors import UringError
-from uring.etcd_protocol.encoding import DecodingError, TooManyFields
-from uring.etcd_protocol.messages import Code
 
 _log = Logger(namespace="uring.etcd")
 

@@ -32,12 +32,12 @@ from uring.api.etcd.large_responses import encode_in_pieces, is_large
 from uring.api.etcd.method_table import BY_NAME, unsupported
 from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import LOST_ELECTIONS, Receiver
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol.encoding import Message, decode_request, encode
+from uring.core.etcd_protocol.messages import Code, RangeRequest, RangeResponse, TxnResponse
+from uring.core.keyspace.commands import Range, RangeResult, Refused
+from uring.core.keyspace.limits import RANGE_BYTES_MAX
 from uring.errors import Conflict, NoLeader, UringError
-from uring.etcd_protocol.encoding import Message, decode_request, encode
-from uring.etcd_protocol.messages import Code, RangeRequest, RangeResponse, TxnResponse
-from uring.keyspace.commands import Range, RangeResult, Refused
-from uring.keyspace.limits import RANGE_BYTES_MAX
 
 _RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
 _KEEP_ALIVE = BY_NAME[b"/etcdserverpb.Lease/LeaseKeepAlive"]

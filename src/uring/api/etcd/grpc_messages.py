@@ -9,7 +9,7 @@ from urllib.parse import quote
 from hpack.hpack import encode_integer
 
 from uring.api.etcd.errors import TOO_LARGE, EtcdError
-from uring.etcd_protocol.messages import Code
+from uring.core.etcd_protocol.messages import Code
 
 PREFIX_BYTES = 5
 """The size of the prefix of a message: one byte for its compression, and four for its length."""

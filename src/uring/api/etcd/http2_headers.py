@@ -13,7 +13,7 @@ from hpack import Decoder
 from hpack.exceptions import HPACKError
 from hpack.table import HeaderTable
 
-from uring.etcd_protocol.http2_frames import HEADER_BYTES_MAX, Http2Error, Reason
+from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX, Http2Error, Reason
 
 Headers: TypeAlias = dict[bytes, bytes]
 

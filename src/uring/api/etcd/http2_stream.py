@@ -6,8 +6,8 @@ from collections import deque
 from typing import Protocol
 
 from uring.api.client_limits import Limits
-from uring.etcd_protocol import http2_frames as h2
-from uring.etcd_protocol.http2_frames import Kind, Reason, frame
+from uring.core.etcd_protocol import http2_frames as h2
+from uring.core.etcd_protocol.http2_frames import Kind, Reason, frame
 
 _HEADERS, _DATA = int(Kind.HEADERS), int(Kind.DATA)  # members of an enum are slow to look up
 

@@ -26,14 +26,14 @@ from uring.api.etcd.streams import Receiver
 from uring.api.http.large_bodies import send_pieces
 from uring.api.http.request import UringRequest
 from uring.api.schema import replies
-from uring.errors import UringError
-from uring.etcd_protocol.encoding import (
+from uring.core.etcd_protocol.encoding import (
     REQUEST_FIELDS_MAX,
     Message,
     TooManyFields,
     request_from_json,
     to_json,
 )
+from uring.errors import UringError
 
 VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
 T = TypeVar("T")

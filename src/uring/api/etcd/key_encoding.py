@@ -6,8 +6,8 @@ import struct
 from collections.abc import Iterator
 from itertools import repeat
 
-from uring.etcd_protocol.encoding import LongList, encode_number
-from uring.keyspace.records import LEASED, KeyValue
+from uring.core.etcd_protocol.encoding import LongList, encode_number
+from uring.core.keyspace.records import LEASED, KeyValue
 
 _HEAD = struct.Struct(">QQI").unpack_from
 _HEAD_BYTES, _LEASED_HEAD_BYTES = 20, 28

@@ -13,25 +13,25 @@ from uring.api.etcd import errors
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.key_encoding import ClientKeys, encode_key
 from uring.api.etcd.response_header import encoded_header, header
-from uring.auth.permissions import ADMIN
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
-from uring.errors import BadRequest, Conflict, TooLarge
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.messages import Code, signed, unsigned
-from uring.keyspace import commands, txn_validation
-from uring.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
-from uring.keyspace.keys import after
-from uring.keyspace.limits import (
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import LongList
+from uring.core.etcd_protocol.messages import Code, signed, unsigned
+from uring.core.keyspace import commands, txn_validation
+from uring.core.keyspace.commands import IMPORT, KEEP_LEASE, Command, GetLease, Op, OpResult
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.limits import (
     KEY_BYTES_MAX,
     TXN_DEPTH_MAX,
     TXN_OPERATIONS_MAX,
     TXN_PARTS_MAX,
     VALUE_BYTES_MAX,
 )
-from uring.keyspace.records import CLIENT, SYSTEM
-from uring.keyspace.records import KeyValue as Record
+from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.keyspace.records import KeyValue as Record
+from uring.errors import BadRequest, Conflict, TooLarge
 
 ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"

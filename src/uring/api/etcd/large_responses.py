@@ -14,8 +14,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from uring.api.etcd.key_encoding import ClientKeys
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import (
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import (
     Field,
     LongList,
     Message,

@@ -6,15 +6,15 @@ from typing import Any
 
 from uring.api.etcd import errors
 from uring.api.etcd.response_header import header
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import LongList
+from uring.core.etcd_protocol.messages import signed, unsigned
+from uring.core.keyspace.commands import GetLease, GetLeases, Grant, KeepAlive, Revoke
+from uring.core.keyspace.limits import LEASE_TTL_MS_MAX, LEASES_SHOWN
+from uring.core.keyspace.records import CLIENT
 from uring.errors import Conflict
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import LongList
-from uring.etcd_protocol.messages import signed, unsigned
-from uring.keyspace.commands import GetLease, GetLeases, Grant, KeepAlive, Revoke
-from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASES_SHOWN
-from uring.keyspace.records import CLIENT
 
 TTL_MIN = 2
 """The shortest time to live in seconds.  As in etcd, clients that ask for less get this."""

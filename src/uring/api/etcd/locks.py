@@ -19,15 +19,15 @@ from uring.api.etcd.errors import EtcdError, translate
 from uring.api.etcd.kv import bounds, change, check_size, to_kv, to_put
 from uring.api.etcd.response_header import header
 from uring.api.etcd.streams import Stream
-from uring.engine.interface import Engine
-from uring.engine.requests import read, until_served, write
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, until_served, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Compare, DeleteRange, Grant, Put, Range, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import KeyValue
+from uring.core.recipes.locks import etcd_lock_key
+from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import UringError
-from uring.etcd_protocol import messages as m
-from uring.keyspace.commands import Compare, DeleteRange, Grant, Put, Range, Txn
-from uring.keyspace.keys import after
-from uring.keyspace.records import KeyValue
-from uring.recipes.locks import etcd_lock_key
-from uring.watch import Notification, Sink, Subscription, Watch
 
 TTL_MS = 60_000
 """The time to live of the lease for clients that have none.  Nobody renews it."""

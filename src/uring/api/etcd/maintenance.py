@@ -14,15 +14,21 @@ from uring.api.etcd.errors import BAD_TRANSFEREE, EtcdError, translate
 from uring.api.etcd.kv import ALL_KEYS_END
 from uring.api.etcd.response_header import header
 from uring.api.etcd.streams import Stream
-from uring.engine.interface import BackupSource, Engine
-from uring.engine.requests import read, write
+from uring.core.engine.interface import BackupSource, Engine
+from uring.core.engine.requests import read, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.messages import Code
+from uring.core.keyspace.commands import (
+    RAISE_COUNTERS_VERSION,
+    DeleteRange,
+    Put,
+    RaiseCounters,
+    Range,
+)
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.keyspace.successor_revision import clock_revision
 from uring.errors import NotFound, Unavailable, UringError
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.messages import Code
-from uring.keyspace.commands import RAISE_COUNTERS_VERSION, DeleteRange, Put, RaiseCounters, Range
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT, SYSTEM
-from uring.keyspace.successor_revision import clock_revision
 
 _ALARMS = SYSTEM + b"etcd-alarm/"
 """The prefix of the keys with the alarms of clients; the member and the type follow."""

@@ -12,10 +12,10 @@ from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.maintenance import SnapshotStream
 from uring.api.etcd.streams import Receiver, Stream
 from uring.api.etcd.watch import WatchStream
-from uring.engine.interface import Engine
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import Message
-from uring.etcd_protocol.messages import Code
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import Message
+from uring.core.etcd_protocol.messages import Code
 
 Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | ranges.LargeRange]]
 

@@ -18,13 +18,13 @@ from twisted.internet.defer import CancelledError, DeferredLock
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.kv import check_size, range_response, to_kvs, to_range
 from uring.api.etcd.response_header import header
-from uring.auth.permissions import ADMIN
-from uring.engine.interface import Engine
-from uring.engine.requests import read
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.etcd_protocol.messages import Code, RangeRequest, RangeResponse
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import SYSTEM
 from uring.errors import Compacted
-from uring.etcd_protocol.messages import Code, RangeRequest, RangeResponse
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import SYSTEM
 
 SMALL_BYTES = 1 << 20
 """A larger range waits until the connection has sent the earlier large ones."""

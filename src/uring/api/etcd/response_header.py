@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from uring.engine.interface import Engine
-from uring.etcd_protocol.encoding import encode
-from uring.etcd_protocol.messages import Response, ResponseHeader
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol.encoding import encode
+from uring.core.etcd_protocol.messages import Response, ResponseHeader
 
 
 def header(engine: Engine, revision: int | None = None) -> ResponseHeader:

@@ -18,9 +18,9 @@ from uring.api.etcd.http2 import Http2Protocol
 from uring.api.etcd.json_api import JsonRequest
 from uring.api.http.connection import UringChannel
 from uring.api.site import SiteFactory, UringSite
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol.http2_frames import PREFACE
 from uring.errors import UringError
-from uring.etcd_protocol.http2_frames import PREFACE
 
 PROGRESS_SECONDS = 5.0
 """The interval of progress notifications that kubeadm sets for etcd."""

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Protocol
 
 from uring.api.etcd.errors import EtcdError
-from uring.etcd_protocol.encoding import Message
+from uring.core.etcd_protocol.encoding import Message
 
 LOST_ELECTIONS = 3
 """Election time-outs without a leader after which a stream ends if its client needs a leader."""

@@ -20,13 +20,13 @@ from uring.api.etcd.watch_events import (
     encode_responses,
     large_responses,
 )
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.messages import Code
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import Forbidden, Unavailable, UringError
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.messages import Code
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
-from uring.watch import Notification, Subscription, Watch
 
 WATCHES_MAX = 4096
 """The most watches on one stream."""

@@ -10,11 +10,11 @@ from typing import NamedTuple, TypeAlias
 from uring.api.etcd.key_encoding import encode_key, varint
 from uring.api.etcd.kv import to_kv
 from uring.api.etcd.response_header import header
-from uring.engine.interface import Engine
-from uring.etcd_protocol.encoding import encode, to_json
-from uring.etcd_protocol.messages import Event, KeyValue, Response, WatchResponse
-from uring.keyspace.changes import Change
-from uring.watch import Notification
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol.encoding import encode, to_json
+from uring.core.etcd_protocol.messages import Event, KeyValue, Response, WatchResponse
+from uring.core.keyspace.changes import Change
+from uring.core.watch import Notification
 
 RESPONSE_BYTES = 1 << 20
 """The most data of several transactions in one response.  Many clients accept at most 4 MiB."""

@@ -19,10 +19,10 @@ from uring.api.schema.decode import decode
 from uring.api.schema.idempotent_tasks import run_once
 from uring.api.schema.kv import Repeatable
 from uring.api.schema.values import dumps
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Query
 from uring.errors import UringError
-from uring.keyspace.commands import Query
 
 T = TypeVar("T")
 

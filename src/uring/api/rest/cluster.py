@@ -19,7 +19,7 @@ from uring.api.schema import members, replies
 from uring.api.schema.arguments import Arguments
 from uring.api.schema.decode import decode
 from uring.api.schema.tokens import AddToken, GetTokens, RemoveToken
-from uring.engine.interface import BackupSource
+from uring.core.engine.interface import BackupSource
 from uring.errors import NotFound, UringError
 
 _log = Logger(namespace="uring.rest")

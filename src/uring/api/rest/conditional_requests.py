@@ -15,10 +15,10 @@ from msgspec import Struct
 from twisted.web.http_headers import Headers
 
 from uring.api.schema.conditions import EXISTS, Condition, call_of, conditional, repeatable
+from uring.core.keyspace.commands import Call, DeleteRange, Put
+from uring.core.keyspace.limits import ONCE_KEY_BYTES_MAX
+from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest
-from uring.keyspace.commands import Call, DeleteRange, Put
-from uring.keyspace.limits import ONCE_KEY_BYTES_MAX
-from uring.keyspace.records import KeyValue
 
 HEADERS = (b"if-match", b"if-none-match", b"idempotency-key", b"idempotency-stamp")
 _ETAG = re.compile(r'"([0-9]{1,19})"')

@@ -10,10 +10,10 @@ from attrs import Factory, define
 from prometheus_client import CollectorRegistry, GCCollector, ProcessCollector, core
 from prometheus_client.registry import Collector
 
-from uring.engine.histogram import Histogram
-from uring.engine.interface import Engine
-from uring.engine.timer_activity import TimerActivity
-from uring.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.engine.histogram import Histogram
+from uring.core.engine.interface import Engine
+from uring.core.engine.timer_activity import TimerActivity
+from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 

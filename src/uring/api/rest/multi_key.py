@@ -15,7 +15,7 @@ from uring.api.rest.parameters import parse_query
 from uring.api.schema import idempotent_tasks, kv, replies
 from uring.api.schema.conditions import repeatable
 from uring.api.websocket.session import run_commands
-from uring.engine.requests import write
+from uring.core.engine.requests import write
 from uring.errors import BadRequest
 
 

@@ -17,9 +17,9 @@ from uring.api.schema.values import dumps
 from uring.api.schema.watch_events import event_texts, last_of_revisions
 from uring.api.schema.websocket_messages import WatchArguments
 from uring.api.websocket.subscriptions import make_watch
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
+from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import BadRequest, UringError
-from uring.watch import Notification, Subscription, Watch
 
 
 def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:

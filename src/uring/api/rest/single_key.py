@@ -20,9 +20,8 @@ from uring.api.schema.decode import decode
 from uring.api.schema.kv import previous_value
 from uring.api.schema.replies import Response
 from uring.api.schema.values import dumps, key_name, key_to_json, text_or_base64
-from uring.engine.interface import Engine
-from uring.errors import BadRequest, NotFound, UringError
-from uring.keyspace.commands import (
+from uring.core.engine.interface import Engine
+from uring.core.keyspace.commands import (
     DeleteRange,
     DeleteResult,
     Put,
@@ -32,8 +31,9 @@ from uring.keyspace.commands import (
     Txn,
     TxnResult,
 )
-from uring.keyspace.limits import VALUE_BYTES_MAX
-from uring.keyspace.records import KeyValue
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
+from uring.core.keyspace.records import KeyValue
+from uring.errors import BadRequest, NotFound, UringError
 
 _log = Logger(namespace="uring.rest")
 

@@ -10,16 +10,16 @@ from typing import Annotated, Any, Literal, TypeAlias
 
 from msgspec import Meta, Struct
 
-from uring.engine.interface import Engine
-from uring.errors import NotFound, UringError
-from uring.keyspace.commands import Command, Query
-from uring.keyspace.limits import (
+from uring.core.engine.interface import Engine
+from uring.core.keyspace.commands import Command, Query
+from uring.core.keyspace.limits import (
     KEY_BYTES_MAX,
     LEASE_TTL_MS_MAX,
     LEASE_TTL_MS_MIN,
     ONCE_KEY_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
+from uring.errors import NotFound, UringError
 
 _INT64_MAX = (1 << 63) - 1
 PAGE_MAX = 1000

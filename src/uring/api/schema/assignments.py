@@ -8,13 +8,13 @@ from typing import Any
 from uring.api.schema.arguments import Outcome, ReadingTask
 from uring.api.schema.named_sets import prefix_range, set_names
 from uring.api.schema.partitions import GetPartitions
-from uring.engine.interface import Engine
-from uring.engine.requests import read
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes import partitions
+from uring.core.recipes.assignments import PREFIX, Failure, Keys, Record, placement
 from uring.errors import NotFound
-from uring.keyspace.commands import Range
-from uring.keyspace.records import CLIENT
-from uring.recipes import partitions
-from uring.recipes.assignments import PREFIX, Failure, Keys, Record, placement
 
 
 class GetAllAssignments(ReadingTask, frozen=True):

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
-from uring.errors import BadRequest, PreconditionFailed
-from uring.keyspace.commands import (
+from uring.core.keyspace.commands import (
     Call,
     Compare,
     DeleteRange,
@@ -20,8 +19,9 @@ from uring.keyspace.commands import (
     Stamped,
     Txn,
 )
-from uring.keyspace.limits import ONCE_KEY_BYTES_MAX
-from uring.keyspace.records import KeyValue
+from uring.core.keyspace.limits import ONCE_KEY_BYTES_MAX
+from uring.core.keyspace.records import KeyValue
+from uring.errors import BadRequest, PreconditionFailed
 
 Condition: TypeAlias = tuple[Operator, int]
 """How the revision of a key must compare with a number.  That of a missing key is 0."""

@@ -1,7 +1,7 @@
 """Tasks that take effect once, however late a copy of their request arrives.
 
 A task reads, computes and commits a transaction, so its copies would not send the same commands.
-Each of its writes therefore becomes a :class:`~uring.keyspace.commands.Step` of the client's call.
+Each of its writes therefore becomes a :class:`~uring.core.keyspace.commands.Step` of the client's call.
 
 The record of a finished step does not say which request it belongs to.  So a task first claims its
 idempotency key, in a second record with a digest of the request.
@@ -18,9 +18,11 @@ from attrs import define
 from twisted.internet.defer import Deferred
 
 from uring.api.schema.arguments import Outcome, Task
-from uring.engine.callbacks import Check, Done
-from uring.engine.interface import Engine
-from uring.engine.requests import write
+from uring.core.engine.callbacks import Check, Done
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Call, RevokeWithin, Stamped, Step, Txn, TxnResult
+from uring.core.keyspace.idempotency import RESULT_UNKNOWN
 from uring.errors import (
     Conflict,
     IdempotencyKeyReused,
@@ -31,8 +33,6 @@ from uring.errors import (
     Unavailable,
     UringError,
 )
-from uring.keyspace.commands import Call, RevokeWithin, Stamped, Step, Txn, TxnResult
-from uring.keyspace.idempotency import RESULT_UNKNOWN
 
 _WEBSOCKET_FIELDS = ("rid", "idempotency_key", "stamp")
 _EXPIRED_STAMP = 0

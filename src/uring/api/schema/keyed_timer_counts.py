@@ -16,13 +16,13 @@ from typing import Any
 from attrs import define, field, frozen
 
 from uring.api.schema.named_sets import prefix_range
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
-from uring.recipes.timer_limits import PublishedLimits
-from uring.recipes.timers import Keys, WorkerInfo
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
+from uring.core.recipes.timer_limits import PublishedLimits
+from uring.core.recipes.timers import Keys, WorkerInfo
 from uring.utils.batching import batched
 
 FEW_KEYS = 100

@@ -29,12 +29,12 @@ from uring.api.schema.arguments import (
 )
 from uring.api.schema.conditions import EXISTS, Condition, conditional, failure, repeatable
 from uring.api.schema.values import dumps, key_name, key_to_json, text_or_base64
+from uring.core.keyspace import commands
+from uring.core.keyspace.commands import CAS, Compare, DeleteRange, Op, Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.limits import KEY_BYTES_MAX, TXN_OPERATIONS_MAX
+from uring.core.keyspace.records import CLIENT, KeyValue, value_start
 from uring.errors import BadRequest, Conflict, NotFound
-from uring.keyspace import commands
-from uring.keyspace.commands import CAS, Compare, DeleteRange, Op, Range
-from uring.keyspace.keys import after
-from uring.keyspace.limits import KEY_BYTES_MAX, TXN_OPERATIONS_MAX
-from uring.keyspace.records import CLIENT, KeyValue, value_start
 
 
 def previous_value(item: KeyValue | None) -> str | dict[str, bytes] | None:

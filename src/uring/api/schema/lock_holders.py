@@ -9,14 +9,14 @@ from uring.api.lock_admin import FEW_TURNS, Queue, Turn, break_lock, find_names,
 from uring.api.schema import kv
 from uring.api.schema.arguments import Count, Id, Key, Outcome, Prefix, ReadingTask, Task
 from uring.api.schema.values import text_or_base64
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read
-from uring.keyspace.commands import GetLeases, LeaseHolder
-from uring.keyspace.leases import ID_END
-from uring.keyspace.records import CLIENT
-from uring.recipes.ephemeral_keys import purpose_of
-from uring.recipes.locks import is_lock_key
-from uring.ring.model import worker_name
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import GetLeases, LeaseHolder
+from uring.core.keyspace.leases import ID_END
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.ephemeral_keys import purpose_of
+from uring.core.recipes.locks import is_lock_key
+from uring.core.ring.model import worker_name
 
 LOCK_VALUE_BYTES = 256
 """Bytes of the value that the holder of a lock has stored, in a list."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from uring.api.schema.arguments import Arguments, Id, Key, Stamp, Ttl, Value
 from uring.api.schema.kv import Base64
 from uring.api.schema.values import key_name
-from uring.engine.callbacks import Retryable
+from uring.core.engine.callbacks import Retryable
+from uring.core.keyspace.commands import Compare, DeleteRange, Revoke, Txn
+from uring.core.recipes.locks import NAME_RULE, is_valid_name, lock_key
 from uring.errors import BadRequest
-from uring.keyspace.commands import Compare, DeleteRange, Revoke, Txn
-from uring.recipes.locks import NAME_RULE, is_valid_name, lock_key
 
 
 class _LockKey(Arguments, frozen=True):

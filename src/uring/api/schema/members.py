@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 
 from uring.api.schema.arguments import ChangingTask, Id, Outcome, Task
 from uring.api.schema.decode import check_address
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 from uring.errors import Conflict, NotFound, StillLearning, Unavailable
 
 

@@ -7,11 +7,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from uring.engine.interface import Engine
-from uring.engine.requests import read
-from uring.keyspace.commands import Range
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
 
 SETS_MAX = 1000
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from uring.api.schema.arguments import Outcome, Revision, Task
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 
 
 class GetCluster(Task, frozen=True):
@@ -30,8 +30,8 @@ class GetFindings(Task, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         # Imported when needed, to save memory.
-        from uring.diagnosis.cluster_view import SECURE
-        from uring.diagnosis.diagnose import diagnose_from_node
+        from uring.core.diagnosis.cluster_view import SECURE
+        from uring.core.diagnosis.diagnose import diagnose_from_node
 
         scheme = SECURE if self.is_secure else ""
         found = diagnose_from_node(engine.status(), engine.cluster(), scheme)

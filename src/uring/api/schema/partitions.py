@@ -9,15 +9,15 @@ from typing import Annotated, Any, Literal, TypeAlias
 from msgspec import Meta
 
 from uring.api.schema.arguments import ChangingTask, Outcome, ReadingTask
-from uring.auth.permissions import Permission
-from uring.engine.interface import Engine
-from uring.engine.requests import read, write
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Range, Txn
+from uring.core.keyspace.keys import after
+from uring.core.partitions import model, operator_actions, views
+from uring.core.partitions.model import PREFIX, Partitions, load, partitions_range
+from uring.core.recipes.partitions import COUNT_MAX
 from uring.errors import Conflict, NotFound
-from uring.keyspace.commands import Range, Txn
-from uring.keyspace.keys import after
-from uring.partitions import model, operator_actions, views
-from uring.partitions.model import PREFIX, Partitions, load, partitions_range
-from uring.recipes.partitions import COUNT_MAX
 
 ATTEMPTS = 10
 """How often an action is tried if its keys change meanwhile."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, TypeAlias
 
 from uring.api.schema.arguments import Outcome, Task
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 
 DISK_FREE_BYTES_MIN = 64 * 2**20
 """With less space, the node is about to stop."""

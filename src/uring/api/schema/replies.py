@@ -13,8 +13,9 @@ from msgspec import Struct
 from uring.api.schema.arguments import Outcome, Read, Write
 from uring.api.schema.kv import TxnBody
 from uring.api.schema.values import dumps
-from uring.auth.tokens import Token
-from uring.engine.callbacks import Forgotten
+from uring.core.auth.tokens import Token
+from uring.core.engine.callbacks import Forgotten
+from uring.core.keyspace.commands import Refused
 from uring.errors import (
     Conflict,
     InternalError,
@@ -26,7 +27,6 @@ from uring.errors import (
     UringError,
     error_class,
 )
-from uring.keyspace.commands import Refused
 
 TITLES = {
     **{each.value: each.phrase for each in HTTPStatus},

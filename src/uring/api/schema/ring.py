@@ -16,13 +16,13 @@ from uring.api.schema.arguments import (
     Ttl,
 )
 from uring.api.schema.kv import KeepAlive
-from uring.auth.permissions import ADMIN, Permission
-from uring.engine.interface import Engine
+from uring.core.auth.permissions import ADMIN, Permission
+from uring.core.engine.interface import Engine
+from uring.core.ring import plans, views
+from uring.core.ring.model import NODES_MAX, SIZE_MAX, STORED_SIZE_MAX, Ring, ring_range
+from uring.core.ring.plans import NAME_BYTES_MAX, REPLICAS_MAX, WEIGHT_MAX, RingChange
+from uring.core.ring.rings import DEFAULT, Rings
 from uring.errors import Conflict
-from uring.ring import plans, views
-from uring.ring.model import NODES_MAX, SIZE_MAX, STORED_SIZE_MAX, Ring, ring_range
-from uring.ring.plans import NAME_BYTES_MAX, REPLICAS_MAX, WEIGHT_MAX, RingChange
-from uring.ring.rings import DEFAULT, Rings
 
 NodeName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
 Zone: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]

@@ -1,4 +1,4 @@
-"""The commands for hand-offs with transfers (:mod:`uring.ring.transfers`).
+"""The commands for hand-offs with transfers (:mod:`uring.core.ring.transfers`).
 
 Those with the name of a command in :mod:`uring.api.schema.ring` extend it.
 """
@@ -12,11 +12,11 @@ from msgspec.structs import asdict
 
 from uring.api.schema import ring
 from uring.api.schema.arguments import ChangingTask, LeaseId, Outcome, Revision
-from uring.auth.permissions import ADMIN
-from uring.engine.interface import Engine
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.ring import transfers
+from uring.core.ring.rings import Rings
 from uring.errors import BadRequest
-from uring.ring import transfers
-from uring.ring.rings import Rings
 
 Count: TypeAlias = Annotated[int, Meta(ge=1, le=transfers.LIMIT_MAX)]
 

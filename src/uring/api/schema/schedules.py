@@ -6,17 +6,17 @@ import time
 from typing import Literal
 
 from uring.api.schema.arguments import ChangingTask, Outcome, ReadingTask
-from uring.auth.permissions import Permission
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read, update
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read, update
+from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.schedules.history import history_keys
+from uring.core.recipes.schedules.keys import LIVE, STATE
+from uring.core.recipes.schedules.state import State, encode
+from uring.core.recipes.schedules.views import view_all, view_history
 from uring.errors import NotFound
-from uring.keyspace.commands import Compare, Put, Range, RangeResult, Txn
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT
-from uring.recipes.schedules.history import history_keys
-from uring.recipes.schedules.keys import LIVE, STATE
-from uring.recipes.schedules.state import State, encode
-from uring.recipes.schedules.views import view_all, view_history
 
 _PREFIX = CLIENT + LIVE.encode()
 

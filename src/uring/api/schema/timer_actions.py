@@ -13,14 +13,14 @@ from uring.api.schema.arguments import Arguments, ChangingTask, Outcome
 from uring.api.schema.timer_reads import StoredTimer, read_timers
 from uring.api.schema.timer_search import PAGE_TIMERS_MAX, Cursor, NamePart, Search, find_names
 from uring.api.schema.timer_sets import require_set, set_warning
-from uring.auth.permissions import Permission
-from uring.engine.interface import Engine
-from uring.engine.requests import ATTEMPTS, write
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import ATTEMPTS, write
+from uring.core.keyspace.commands import Compare, DeleteRange, Put, Txn
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.timer_history import add_cancellation
+from uring.core.recipes.timers import Keys, Record
 from uring.errors import Conflict, DiskFull, NotFound, Overloaded
-from uring.keyspace.commands import Compare, DeleteRange, Put, Txn
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.timer_history import add_cancellation
-from uring.recipes.timers import Keys, Record
 from uring.utils.batching import batched
 
 NAMES_PER_TXN = 16

@@ -13,13 +13,13 @@ from twisted.logger import Logger
 from uring.api.schema.arguments import Outcome, ReadingTask
 from uring.api.schema.named_sets import prefix_range, set_names
 from uring.api.schema.timer_counts import GetTimers
-from uring.engine.interface import Engine
-from uring.engine.requests import read
-from uring.engine.timer_activity import CHARTED_SETS_MAX, STEP_SECONDS, TimerActivity
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.engine.timer_activity import CHARTED_SETS_MAX, STEP_SECONDS, TimerActivity
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, Keys
 from uring.errors import NotFound, UringError
-from uring.keyspace.commands import Range
-from uring.keyspace.records import CLIENT
-from uring.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, Keys
 
 TICK_SECONDS = 1.0
 COUNTING_SHARE = 0.02

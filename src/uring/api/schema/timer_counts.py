@@ -19,16 +19,16 @@ from uring.api.schema.arguments import Outcome, ReadingTask
 from uring.api.schema.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.api.schema.named_sets import prefix_range, set_names
 from uring.api.schema.timer_sets import similar_set
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.recipes.timer_history import History
+from uring.core.recipes.timer_status import is_late
+from uring.core.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Pause, Record, WorkerInfo
 from uring.errors import NotFound
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
-from uring.recipes.schedules.views import OVERDUE_SECONDS
-from uring.recipes.timer_history import History
-from uring.recipes.timer_status import is_late
-from uring.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Pause, Record, WorkerInfo
 
 EXAMINED_MAX = 10_000
 """The number of failures and of claims that are read for each set.  Further ones are counted."""

@@ -14,15 +14,15 @@ from uring.api.schema.keyed_timer_counts import read_limits
 from uring.api.schema.named_sets import prefix_range
 from uring.api.schema.timer_counts import is_held
 from uring.api.schema.timer_sets import require_set
-from uring.engine.interface import Engine
-from uring.engine.requests import read
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.timer_history import Event, History, keep_of
+from uring.core.recipes.timer_limits import PublishedLimits
+from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt, is_late
+from uring.core.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
 from uring.errors import NotFound
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.timer_history import Event, History, keep_of
-from uring.recipes.timer_limits import PublishedLimits
-from uring.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt, is_late
-from uring.recipes.timers import NAME_BYTES_MAX, ClaimInfo, Keys, Record
 from uring.utils.batching import batched
 
 NAMES_PER_READ = 40

@@ -20,17 +20,17 @@ from uring.api.schema.keyed_timer_counts import FEW_KEYS, read_limits
 from uring.api.schema.named_sets import prefix_range
 from uring.api.schema.timer_reads import final_state, read_timers, summary
 from uring.api.schema.timer_sets import set_warning
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.keyspace.records import CLIENT, KeyValue
-from uring.recipes.keyed_timers import PERIOD_MS
-from uring.recipes.schedules.views import OVERDUE_SECONDS
-from uring.recipes.timer_history import History
-from uring.recipes.timer_limits import PublishedLimits
-from uring.recipes.timer_status import GIVEN_UP
-from uring.recipes.timers import NAME_BYTES_MAX, Keys
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.keyed_timers import PERIOD_MS
+from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.recipes.timer_history import History
+from uring.core.recipes.timer_limits import PublishedLimits
+from uring.core.recipes.timer_status import GIVEN_UP
+from uring.core.recipes.timers import NAME_BYTES_MAX, Keys
 
 PAGE_TIMERS_MAX = 200
 SCANNED_MAX = 5000

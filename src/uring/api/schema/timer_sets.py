@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from uring.api.schema.named_sets import prefix_range, set_names
-from uring.engine.interface import Engine
-from uring.engine.requests import read
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.recipes.timers import PREFIX, Keys
 from uring.errors import Forbidden, NotFound
-from uring.recipes.timers import PREFIX, Keys
 from uring.utils.inputs.misspellings import suggestion
 
 

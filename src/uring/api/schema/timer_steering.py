@@ -17,12 +17,12 @@ from uring.api.schema.timer_actions import NAMES_PER_TXN, Cancellation, writable
 from uring.api.schema.timer_counts import ignoring_pause
 from uring.api.schema.timer_search import PAGE_TIMERS_MAX, SCANNED_MAX, Cursor, NamePart
 from uring.api.schema.timer_sets import require_set
-from uring.engine.interface import Engine
-from uring.engine.requests import compute, read, write
-from uring.keyspace.commands import Compare, DeleteRange, Put, RangeResult, Txn
-from uring.keyspace.records import CLIENT
-from uring.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
-from uring.recipes.timers import Keys, Pause
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read, write
+from uring.core.keyspace.commands import Compare, DeleteRange, Put, RangeResult, Txn
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
+from uring.core.recipes.timers import Keys, Pause
 from uring.utils.batching import batched
 
 

@@ -6,9 +6,9 @@ from functools import partial
 
 from uring.api.schema import replies
 from uring.api.schema.arguments import ChangingTask, Outcome, Prefix, ReadingTask, Task
-from uring.auth import tokens
-from uring.engine.interface import Engine
-from uring.engine.requests import read, update
+from uring.core.auth import tokens
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, update
 
 
 class AddToken(Task, frozen=True):

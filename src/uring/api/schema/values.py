@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.records import CLIENT, LEASED, KeyValue, unpack
 from uring.errors import BadRequest
-from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.keyspace.records import CLIENT, LEASED, KeyValue, unpack
 
 dumps = msgspec.json.Encoder().encode
 """Returns a value as JSON.  Keys and values of clients go through :func:`text_or_base64` first."""

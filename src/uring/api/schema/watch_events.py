@@ -8,17 +8,17 @@ from typing import Any
 from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
 from uring.api.schema.kv import found, previous_value
 from uring.api.schema.values import dumps, key_to_json, text_or_base64
-from uring.keyspace import keys
-from uring.keyspace.changes import Change, Event
-from uring.keyspace.commands import CAS, Put, Range
-from uring.keyspace.records import CLIENT, value_start
-from uring.keyspace.state import Readable
-from uring.ring import views
-from uring.ring.events import events as ring_events
-from uring.ring.model import load, ring_range
-from uring.ring.rings import DEFAULT
-from uring.watch import Notification
-from uring.watch.subscription import Pieces
+from uring.core.keyspace import keys
+from uring.core.keyspace.changes import Change, Event
+from uring.core.keyspace.commands import CAS, Put, Range
+from uring.core.keyspace.records import CLIENT, value_start
+from uring.core.keyspace.state import Readable
+from uring.core.ring import views
+from uring.core.ring.events import events as ring_events
+from uring.core.ring.model import load, ring_range
+from uring.core.ring.rings import DEFAULT
+from uring.core.watch import Notification
+from uring.core.watch.subscription import Pieces
 
 CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "uring": b""}
 """The beginning of the names of the keys that each channel is about.  The events of the channel

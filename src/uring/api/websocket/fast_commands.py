@@ -16,10 +16,10 @@ from uring.api.schema.arguments import IdempotencyKey, Number, Stamp, Value
 from uring.api.schema.replies import refusal, reply, to_error
 from uring.api.schema.values import text_or_base64
 from uring.api.schema.websocket_messages import PROTOCOLS
-from uring.engine.callbacks import Forgotten
-from uring.keyspace.commands import Once, Put, PutResult, Range, RangeResult, Stamped
-from uring.keyspace.limits import KEY_BYTES_MAX
-from uring.keyspace.records import CLIENT, value_start
+from uring.core.engine.callbacks import Forgotten
+from uring.core.keyspace.commands import Once, Put, PutResult, Range, RangeResult, Stamped
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.records import CLIENT, value_start
 
 RECORD_BYTES_MAX = 16 << 10
 

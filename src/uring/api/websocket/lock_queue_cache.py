@@ -16,14 +16,14 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from uring.api.schema import replies
-from uring.engine.interface import Engine
-from uring.engine.requests import read
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import KeyValue
+from uring.core.recipes.locks import is_in_queue, key_range
+from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import UringError
-from uring.keyspace.changes import Change
-from uring.keyspace.commands import Range, RangeResult
-from uring.keyspace.records import KeyValue
-from uring.recipes.locks import is_in_queue, key_range
-from uring.watch import Notification, Sink, Subscription, Watch
 
 FIRST_PAGE_KEYS = 100
 """A node reads this many keys without a thread."""

@@ -18,11 +18,10 @@ from uring.api.schema.kv import value_bytes
 from uring.api.schema.locks import Lock
 from uring.api.websocket.lock_queue_cache import FollowedQueue, first_page, follow
 from uring.api.websocket.write_order import CommandOrder
-from uring.auth.permissions import Permission
-from uring.engine.interface import Engine
-from uring.engine.requests import read
-from uring.errors import BadRequest, UringError
-from uring.keyspace.commands import (
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import (
     Command,
     Compare,
     GetLease,
@@ -34,6 +33,7 @@ from uring.keyspace.commands import (
     Txn,
     TxnResult,
 )
+from uring.errors import BadRequest, UringError
 
 _log = Logger(namespace="uring.websocket")
 

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from attrs import define, field
 
-from uring.engine.callbacks import Done
+from uring.core.engine.callbacks import Done
 
 Ask: TypeAlias = Callable[[Done], None]
 """Passes some reads to the engine."""

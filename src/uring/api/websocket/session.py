@@ -28,11 +28,11 @@ from uring.api.websocket.locks import Contender
 from uring.api.websocket.read_backpressure import PacedReads
 from uring.api.websocket.subscriptions import Send, Subscriptions
 from uring.api.websocket.write_order import CommandOrder
-from uring.auth.permissions import Permission
-from uring.engine.callbacks import Done
-from uring.engine.interface import Engine
+from uring.core.auth.permissions import Permission
+from uring.core.engine.callbacks import Done
+from uring.core.engine.interface import Engine
+from uring.core.keyspace.commands import Refused
 from uring.errors import BadRequest, UringError
-from uring.keyspace.commands import Refused
 
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 Slot: TypeAlias = tuple[replies.BatchReply, int]

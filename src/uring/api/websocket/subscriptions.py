@@ -19,9 +19,9 @@ from uring.api.schema.watch_events import (
     read_ring,
 )
 from uring.api.schema.websocket_messages import Subscribe, Unsubscribe, WatchArguments
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
+from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import BadRequest, NotFound, Unavailable, UringError
-from uring.watch import Notification, Subscription, Watch
 
 Send: TypeAlias = Callable[[bytes], None]
 

@@ -21,9 +21,9 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from uring.api.schema import replies
-from uring.engine.callbacks import Done
-from uring.engine.interface import Engine
-from uring.keyspace.commands import Command, Grant, KeepAlive, Revoke, unwrapped
+from uring.core.engine.callbacks import Done
+from uring.core.engine.interface import Engine
+from uring.core.keyspace.commands import Command, Grant, KeepAlive, Revoke, unwrapped
 
 T = TypeVar("T")
 _log = Logger(namespace="uring.websocket")

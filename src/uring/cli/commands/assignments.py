@@ -18,8 +18,8 @@ from uring.cli.with_client import with_client
 from uring.client import AssignmentInfo
 from uring.client.partitions import operator_actions
 from uring.client.sync import Client
+from uring.core.recipes.assignments import Keys, placement
 from uring.errors import NotFound
-from uring.recipes.assignments import Keys, placement
 from uring.utils.runtime import threaded
 
 _set = click.argument("set_name", metavar="SET")

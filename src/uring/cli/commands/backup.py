@@ -17,7 +17,7 @@ from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
-from uring.diagnosis.cluster_view import Outcome, ProbeResult
+from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
 from uring.node.backup.backup_file import MAGIC, BackupDamaged, Manifest
 from uring.node.backup.directory import Draft

@@ -17,10 +17,10 @@ from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.progress import progress_bar
 from uring.cli.settings import Settings
 from uring.cli.with_client import errors_as_exits
+from uring.core.etcd_protocol.messages import KeyValue
+from uring.core.recipes.ephemeral_keys import is_keeper_key, is_worker_key
 from uring.errors import BadRequest, Forbidden
 from uring.etcd_engine.address import Login
-from uring.etcd_protocol.messages import KeyValue
-from uring.recipes.ephemeral_keys import is_keeper_key, is_worker_key
 from uring.utils.batching import batched
 from uring.utils.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_limited, read_secret
 

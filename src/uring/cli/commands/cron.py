@@ -19,7 +19,7 @@ from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import on_signals, with_client
 from uring.client.sync import Client, Run
-from uring.recipes.schedules.state import Missed
+from uring.core.recipes.schedules.state import Missed
 from uring.utils.inputs.units import parse_duration
 from uring.utils.runtime import threaded
 

@@ -14,10 +14,10 @@ from uring.cli.node_probe import probe_again, probe_all
 from uring.cli.parameter_types import UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
-from uring.diagnosis.cluster_view import ClusterView
-from uring.diagnosis.diagnose import diagnose
-from uring.diagnosis.findings import Finding, ordered
-from uring.diagnosis.procfs import Machine
+from uring.core.diagnosis.cluster_view import ClusterView
+from uring.core.diagnosis.diagnose import diagnose
+from uring.core.diagnosis.findings import Finding, ordered
+from uring.core.diagnosis.procfs import Machine
 
 AGAIN_SECONDS = 1.5
 """The pause between two probes.  Members report once a second."""

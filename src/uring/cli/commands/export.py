@@ -21,7 +21,7 @@ from uring.cli.with_client import with_client
 from uring.client.base import BaseClient
 from uring.client.sync import Client
 from uring.client.values import key_bytes
-from uring.recipes import ephemeral_keys, rate_limits
+from uring.core.recipes import ephemeral_keys, rate_limits
 
 PAGE_KEYS = 1000
 LEFT_OUT = "{count} keys of running locks, elections and workers were left out"

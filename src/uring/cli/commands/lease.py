@@ -9,7 +9,7 @@ from uring.cli.parameter_types import Duration
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
-from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
+from uring.core.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
 _lease_id = click.argument("lease_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
 

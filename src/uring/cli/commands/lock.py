@@ -19,7 +19,7 @@ from uring.cli.with_client import on_signals, with_client
 from uring.client import LockLost
 from uring.client.locks.queue import check_name
 from uring.client.sync import Client, Lock
-from uring.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
+from uring.core.keyspace.limits import LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN
 
 TTL = click.option(
     "--ttl",

@@ -15,7 +15,7 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
 from uring.client.values import key_bytes, key_from_json
-from uring.recipes.locks import is_lock_key
+from uring.core.recipes.locks import is_lock_key
 
 _HEADS = ("state", "process", "for", "token", "limit")
 

@@ -11,7 +11,7 @@ from uring.cli.output import show, show_json, show_table
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client, with_settings
 from uring.client.sync import Client
-from uring.diagnosis.cluster_view import Cluster, ClusterView, Outcome
+from uring.core.diagnosis.cluster_view import Cluster, ClusterView, Outcome
 from uring.utils.inputs.addresses import without_scheme
 
 _node_id = click.argument("node_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))

@@ -17,8 +17,8 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.partitions import operator_actions, partition_count
 from uring.client.sync import Client
-from uring.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
-from uring.recipes.partitions import COUNT_MAX, count_in
+from uring.core.diagnosis.partitions_and_rings import as_text, describe_aside, describe_heavy
+from uring.core.recipes.partitions import COUNT_MAX, count_in
 from uring.utils.runtime import threaded
 
 POLL_SECONDS = 0.25

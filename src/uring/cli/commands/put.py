@@ -12,8 +12,8 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.argument_checks import TTL_SECONDS_MAX, TTL_SECONDS_MIN
 from uring.client.sync import Client
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import UringError
-from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.utils.inputs.files import read_limited
 
 if_revision_option = click.option(

@@ -19,9 +19,9 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client import RingNode
 from uring.client.sync import Client
-from uring.diagnosis.partitions_and_rings import as_text
+from uring.core.diagnosis.partitions_and_rings import as_text
+from uring.core.recipes.partitions import count_in, ranges
 from uring.errors import NotFound
-from uring.recipes.partitions import count_in, ranges
 from uring.utils.inputs.files import InputError
 
 SIZE_MAX = 1 << 20

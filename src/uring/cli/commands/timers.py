@@ -46,9 +46,9 @@ from uring.client.jobs.time_arguments import check_zone
 from uring.client.jobs.timers.history_cleanup import delete_history
 from uring.client.jobs.timers.key_removal import remove_keys
 from uring.client.sync import Client
-from uring.recipes.due_times import find_zone
-from uring.recipes.timer_history import SetOptions, keep_of
-from uring.recipes.timers import Keys, Record
+from uring.core.recipes.due_times import find_zone
+from uring.core.recipes.timer_history import SetOptions, keep_of
+from uring.core.recipes.timers import Keys, Record
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.units import format_duration, parse_duration
 from uring.utils.runtime import threaded

@@ -17,9 +17,16 @@ from twisted.python.usage import UsageError
 
 from uring.cli.local_cluster.cluster import PortTaken, require_free
 from uring.cli.node_probe import is_address
-from uring.diagnosis.cluster_view import SECURE, Cluster, ClusterView, MemberView, Outcome, plain
-from uring.diagnosis.disks import MIB, SLOW_MS, disk_full, is_nearly_full
-from uring.diagnosis.findings import (
+from uring.core.diagnosis.cluster_view import (
+    SECURE,
+    Cluster,
+    ClusterView,
+    MemberView,
+    Outcome,
+    plain,
+)
+from uring.core.diagnosis.disks import MIB, SLOW_MS, disk_full, is_nearly_full
+from uring.core.diagnosis.findings import (
     Finding,
     Kind,
     data_exposed,
@@ -27,7 +34,7 @@ from uring.diagnosis.findings import (
     replace_member,
     start_again,
 )
-from uring.diagnosis.procfs import Machine, Process, is_here
+from uring.core.diagnosis.procfs import Machine, Process, is_here
 from uring.node.monitoring.disk_probe import measure
 from uring.peers.address import advertised, format_address, listening, parse
 from uring.server.options import Options, Settings

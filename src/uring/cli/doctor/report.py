@@ -12,9 +12,9 @@ from click.core import ParameterSource
 
 from uring.cli.output import fields, one_line, show_json, show_table
 from uring.cli.settings import Settings
-from uring.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
-from uring.diagnosis.diagnose import clocks
-from uring.diagnosis.findings import Finding
+from uring.core.diagnosis.cluster_view import NEVER, Cluster, ClusterView, MemberView, plain
+from uring.core.diagnosis.diagnose import clocks
+from uring.core.diagnosis.findings import Finding
 
 GIB = 2**30
 _CONNECTING = {

@@ -15,11 +15,11 @@ from uring.client.base import BaseClient
 from uring.client.results import Item
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_bytes, key_to_json
+from uring.core.keyspace.limits import TXN_OPERATIONS_MAX
+from uring.core.recipes import ephemeral_keys, partitions
+from uring.core.recipes.schedules import state as schedule_state
+from uring.core.recipes.schedules.keys import CRASHES
 from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
-from uring.keyspace.limits import TXN_OPERATIONS_MAX
-from uring.recipes import ephemeral_keys, partitions
-from uring.recipes.schedules import state as schedule_state
-from uring.recipes.schedules.keys import CRASHES
 from uring.utils.inputs.files import InputError
 
 BATCH_BYTES_MAX = 256 * 1024

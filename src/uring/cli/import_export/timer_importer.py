@@ -15,9 +15,9 @@ from uring.client.base import BaseClient
 from uring.client.jobs.timers.changes import OPERATIONS_MAX
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_to_json
-from uring.recipes import timers
-from uring.recipes.keyed_timers import SlotInfo
-from uring.recipes.stored_json import Stored
+from uring.core.recipes import timers
+from uring.core.recipes.keyed_timers import SlotInfo
+from uring.core.recipes.stored_json import Stored
 
 TIMERS_MAX = OPERATIONS_MAX // 4
 """A timer has up to four keys."""

@@ -11,8 +11,8 @@ from attrs import define, field, frozen
 from uring.cli.node_probe import gather, probe_client
 from uring.cli.output import fields
 from uring.cli.settings import Settings
-from uring.diagnosis.cluster_view import ClusterView, ProbeResult
-from uring.diagnosis.findings import Finding
+from uring.core.diagnosis.cluster_view import ClusterView, ProbeResult
+from uring.core.diagnosis.findings import Finding
 from uring.errors import UringError
 from uring.utils.runtime import threaded
 

@@ -27,7 +27,6 @@ from attrs import frozen
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from uring.auth.tokens import digest, new_id_and_secret
 from uring.cli.init import templates
 from uring.cli.init.addresses import Address
 from uring.cli.init.atomic_writes import (
@@ -39,6 +38,7 @@ from uring.cli.init.atomic_writes import (
     write_folder,
 )
 from uring.cli.init.certificates import KeyPair, issue, new_authority, renewed
+from uring.core.auth.tokens import digest, new_id_and_secret
 from uring.peers.certificate_names import host_names, node_name
 from uring.utils.inputs.files import InputError, read_pem
 from uring.utils.inputs.toml_file import FOLDER, TomlFile

@@ -32,8 +32,7 @@ from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.transport import json_text
 from uring.client.values import Data
-from uring.errors import NotFound
-from uring.recipes.assignments import (
+from uring.core.recipes.assignments import (
     COUNT_MAX,
     NAME_BYTES_MAX,
     SET_NAME_BYTES_MAX,
@@ -41,6 +40,7 @@ from uring.recipes.assignments import (
     Keys,
     Record,
 )
+from uring.errors import NotFound
 
 if TYPE_CHECKING:
     from uring.client.context import Context

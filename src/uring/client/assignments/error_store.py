@@ -8,8 +8,8 @@ from uring.client.errors import is_transient
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
+from uring.core.recipes.assignments import Failure, Keys, group
 from uring.errors import UringError
-from uring.recipes.assignments import Failure, Keys, group
 from uring.utils.runtime.base import Cancellable, Condition
 
 RETRY_SECONDS = 1.0

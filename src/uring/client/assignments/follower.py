@@ -11,9 +11,9 @@ from uring.client.errors import RETRY_SECONDS
 from uring.client.partitions.partition import Partition
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.assignments import Keys, group
+from uring.core.recipes.partitions import partition_number
 from uring.errors import UringError
-from uring.recipes.assignments import Keys, group
-from uring.recipes.partitions import partition_number
 from uring.utils.runtime.base import Cancellable, Condition
 
 if TYPE_CHECKING:

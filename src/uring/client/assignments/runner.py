@@ -17,7 +17,7 @@ from uring.client.partitions.partition import Partition
 from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.client.results import Item
-from uring.recipes.assignments import Record
+from uring.core.recipes.assignments import Record
 from uring.utils.runtime.base import Runtime
 
 THREADS_MAX, TASKS_MAX = 2000, 50_000

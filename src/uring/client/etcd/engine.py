@@ -10,6 +10,7 @@ from uring.api.token_guards import TokenGuards
 from uring.client.configuration import Configuration
 from uring.client.transport.requests import authorization
 from uring.client.witness.launcher import WatchedLease, Witness
+from uring.core.keyspace.keys import AUTH
 from uring.errors import Unauthorized
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.engine import EtcdEngine
@@ -18,7 +19,6 @@ from uring.etcd_engine.idempotency import KEEP_SECONDS
 from uring.etcd_engine.keepers import TTL_MS, Keepers
 from uring.etcd_engine.reactor_adapter import await_in, runtime_in
 from uring.etcd_engine.translation import Translation
-from uring.keyspace.keys import AUTH
 from uring.utils.runtime.base import Runtime, Task
 
 

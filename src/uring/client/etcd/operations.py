@@ -28,7 +28,7 @@ from uring.client.etcd.engine import RunningEngine
 from uring.client.transport import json_text
 from uring.client.transport.requests import Answer
 from uring.client.transport.rest_operations import Operation
-from uring.engine.interface import Engine
+from uring.core.engine.interface import Engine
 from uring.errors import Unavailable, UringError
 
 

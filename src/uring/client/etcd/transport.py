@@ -17,11 +17,11 @@ from uring.client.transport.node_transport import COMMAND_BYTES_MAX
 from uring.client.transport.requests import Answer, Call
 from uring.client.transport.rest_operations import Operation
 from uring.client.values import from_json, value_bytes
+from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import WithoutMembers
 from uring.etcd_engine.reactor_adapter import await_in
-from uring.keyspace.limits import VALUE_BYTES_MAX
 from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.tls_contexts import authorities
 

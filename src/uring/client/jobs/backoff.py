@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from uring.client.argument_checks import check_seconds
 from uring.client.errors import InvalidType, InvalidValue
-from uring.recipes.retry_and_crash_rules import retry_pause
+from uring.core.recipes.retry_and_crash_rules import retry_pause
 
 Backoff: TypeAlias = (
     tuple[float | timedelta, float | timedelta] | Callable[[int], float | timedelta] | None

@@ -23,8 +23,8 @@ from uring.client.jobs.tracing import Attempt, Spans
 from uring.client.lease_renewal import HeldLease
 from uring.client.rate_limits.rate_limit import RateLimited, granted_limits, join_queue
 from uring.client.witness.program import MARGIN
-from uring.recipes.due_times import Timetable
-from uring.recipes.retry_and_crash_rules import (
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.retry_and_crash_rules import (
     INTERRUPTED,
     INTERRUPTION,
     TIMED_OUT,

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.client.rate_limits.rate_limit import RateLimited
-from uring.recipes.retry_and_crash_rules import Outcome, outcome_of
+from uring.core.recipes.retry_and_crash_rules import Outcome, outcome_of
 
 
 class Result(NamedTuple):

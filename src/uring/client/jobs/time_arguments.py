@@ -11,7 +11,7 @@ from uring.client.argument_checks import check_seconds, check_text
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.cron_syntax import normalize, warn_of_pitfalls
 from uring.client.jobs.time_travel import job_time
-from uring.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
+from uring.core.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, is_known_zone
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -11,8 +11,8 @@ from functools import partial
 from threading import RLock
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
-from uring.recipes.due_times import Timetable
-from uring.recipes.retry_and_crash_rules import Outcome
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.utils.runtime.standard_log import StandardLog
 
 HEADERS_CHARACTERS_MAX = 1024

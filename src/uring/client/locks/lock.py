@@ -20,8 +20,8 @@ from uring.client.locks.holders import Holders, describe, read_holders
 from uring.client.locks.queue import Place, check_name
 from uring.client.locks.semaphores import SharedPlace
 from uring.client.values import Value, check_value
+from uring.core.recipes.locks import count_holders, lock_key
 from uring.errors import OutcomeUnknown, UringError
-from uring.recipes.locks import count_holders, lock_key
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:

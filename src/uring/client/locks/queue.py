@@ -1,6 +1,6 @@
 """A lock's queue of holders and waiters, and this process's place in it.
 
-:mod:`uring.recipes.locks` defines the keys.  A key's creation revision is its fencing token, so
+:mod:`uring.core.recipes.locks` defines the keys.  A key's creation revision is its fencing token, so
 each holder has a greater token than the previous one.
 
 Normally a node manages the queue through the Lock command, and notifies the client when its turn
@@ -26,8 +26,7 @@ from uring.client.transport.failover import PAUSE_SECONDS
 from uring.client.transport.requests import Answer, Feed
 from uring.client.values import Value, key_bytes, to_json
 from uring.client.watches.watch import Snapshot, watch
-from uring.errors import Conflict, NotFound, NotSupported, Unavailable, UringError
-from uring.recipes.locks import (
+from uring.core.recipes.locks import (
     NAME_RULE,
     SUFFIX_LENGTH,
     is_in_queue,
@@ -35,6 +34,7 @@ from uring.recipes.locks import (
     lock_key,
     new_lease_id,
 )
+from uring.errors import Conflict, NotFound, NotSupported, Unavailable, UringError
 from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:

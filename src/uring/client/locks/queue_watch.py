@@ -11,8 +11,8 @@ from uring.client.locks.queue import queue_of
 from uring.client.results import Item
 from uring.client.values import key_bytes
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.locks import split_key
 from uring.errors import BadRequest, Compacted, Unavailable
-from uring.recipes.locks import split_key
 
 if TYPE_CHECKING:
     from uring.client.context import Context

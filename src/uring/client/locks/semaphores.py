@@ -1,6 +1,6 @@
 """Semaphores and read locks, which are held by the first several keys in the queue.
 
-:mod:`uring.recipes.locks` decides how many of those keys are holders.
+:mod:`uring.core.recipes.locks` decides how many of those keys are holders.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from uring.client.locks.queue import Place, read_queue
 from uring.client.transport.failover import PAUSE_SECONDS
 from uring.client.values import Value
 from uring.client.watches.watch import Snapshot, watch
+from uring.core.recipes.locks import count_holders, with_limit
 from uring.errors import Unavailable
-from uring.recipes.locks import count_holders, with_limit
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -10,8 +10,8 @@ from attrs import define, field, frozen
 
 from uring.client.results import Item
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.partitions import Keys, partition_number
 from uring.errors import NotFound, Unavailable
-from uring.recipes.partitions import Keys, partition_number
 from uring.utils.runtime.base import Condition, Task
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from uring.client.argument_checks import check_number
 from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
+from uring.core.recipes import assignments
+from uring.core.recipes.partitions import COUNT_MAX, Keys
 from uring.errors import BadRequest, Conflict, NotFound
-from uring.recipes import assignments
-from uring.recipes.partitions import COUNT_MAX, Keys
 
 
 def check_count(count: int | None) -> int | None:

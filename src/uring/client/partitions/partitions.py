@@ -22,8 +22,8 @@ from uring.client.partitions.work_restarts import serve
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
+from uring.core.recipes.partitions import COUNT_MAX, Keys, partition_number
 from uring.errors import NotFound, UringError
-from uring.recipes.partitions import COUNT_MAX, Keys, partition_number
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, Task
 
 if TYPE_CHECKING:

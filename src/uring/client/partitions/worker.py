@@ -21,8 +21,8 @@ from uring.client.partitions.worker_problems import WorkerProblems
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
 from uring.client.watches.followed_keys import FollowedKeys
+from uring.core.recipes.partitions import Keys
 from uring.errors import NotFound, UringError
-from uring.recipes.partitions import Keys
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 
 if TYPE_CHECKING:

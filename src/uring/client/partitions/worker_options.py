@@ -17,7 +17,7 @@ from attrs import field, frozen
 
 from uring.client.argument_checks import check_number, check_text, check_timeout, check_ttl
 from uring.client.errors import InvalidValue
-from uring.recipes.partitions import WEIGHT_MAX
+from uring.core.recipes.partitions import WEIGHT_MAX
 from uring.utils.runtime.base import monotonic
 
 NAME_LENGTH_MAX = 200

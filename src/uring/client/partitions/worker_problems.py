@@ -6,7 +6,7 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING
 
 from uring.client.problems import Problem
-from uring.recipes.assignments import PARTITIONS_PREFIX
+from uring.core.recipes.assignments import PARTITIONS_PREFIX
 
 if TYPE_CHECKING:
     from uring.client.context import Context

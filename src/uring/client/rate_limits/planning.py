@@ -9,7 +9,7 @@ from typing import NamedTuple
 from attrs import define
 
 from uring.client.rate_limits.storage import Now
-from uring.recipes.rate_limits import ROUNDING_SECONDS, Call, State
+from uring.core.recipes.rate_limits import ROUNDING_SECONDS, Call, State
 from uring.utils.runtime.base import Condition
 
 BACKDATE_SECONDS_MAX = 0.1

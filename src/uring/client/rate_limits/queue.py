@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from uring.client.rate_limits.errors import RETRY_SECONDS_MAX, RateLimited
 from uring.client.rate_limits.planning import Plan, Round, Slot, Waiter
 from uring.client.rate_limits.storage import Storage
-from uring.recipes.rate_limits import ROUNDING_SECONDS, Call, State
+from uring.core.recipes.rate_limits import ROUNDING_SECONDS, Call, State
 from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:

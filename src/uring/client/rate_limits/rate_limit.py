@@ -21,8 +21,8 @@ from uring.client.rate_limits.errors import RateLimited as RateLimited
 from uring.client.rate_limits.planning import Slot
 from uring.client.rate_limits.queue import Queue
 from uring.client.rate_limits.storage import Now, Storage
+from uring.core.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, Call, State
 from uring.errors import UringError
-from uring.recipes.rate_limits import POSTPONE_SECONDS, PREFIX, Call, State
 
 if TYPE_CHECKING:
     from uring.client.context import Context

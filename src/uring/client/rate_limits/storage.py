@@ -17,8 +17,8 @@ from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.transport.commands import Command
 from uring.client.values import Value, from_json
+from uring.core.recipes.rate_limits import PREFIX, State
 from uring.errors import Conflict
-from uring.recipes.rate_limits import PREFIX, State
 from uring.utils.runtime.base import Future, resolve
 
 if TYPE_CHECKING:

@@ -7,14 +7,14 @@ from copy import copy
 from functools import partial
 from typing import Any
 
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import DecodingError, Message, decode, encode
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
 from uring.etcd_engine.grpc.connection import Call, Connection, Dialer
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
 from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method, R
-from uring.etcd_protocol import messages as m
-from uring.etcd_protocol.encoding import DecodingError, Message, decode, encode
 from uring.utils.runtime.base import Runtime, Task, resolve
 from uring.utils.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
 from uring.utils.runtime.network import Network

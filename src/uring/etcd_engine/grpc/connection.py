@@ -10,9 +10,9 @@ from urllib.parse import unquote
 
 import hpack
 
+from uring.core.etcd_protocol import http2_frames as h2
+from uring.core.etcd_protocol.http2_frames import NUMBER, frame
 from uring.etcd_engine.grpc.errors import CallFailed, Kind
-from uring.etcd_protocol import http2_frames as h2
-from uring.etcd_protocol.http2_frames import NUMBER, frame
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
 from uring.utils.runtime.endpoints import SECURE, host_and_port
 from uring.utils.runtime.errors import TlsFailed, Unreachable, standard_tls_failure

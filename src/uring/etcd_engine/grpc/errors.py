@@ -9,8 +9,8 @@ from __future__ import annotations
 from enum import Enum
 
 from uring import errors
+from uring.core.etcd_protocol.messages import Code
 from uring.errors import Unavailable, UringError
-from uring.etcd_protocol.messages import Code
 
 
 class Kind(Enum):

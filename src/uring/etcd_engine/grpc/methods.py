@@ -6,7 +6,7 @@ from typing import Generic, TypeVar
 
 from attrs import frozen
 
-from uring.etcd_protocol import messages as m
+from uring.core.etcd_protocol import messages as m
 
 R = TypeVar("R", bound=m.Response)
 

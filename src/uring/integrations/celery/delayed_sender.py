@@ -17,6 +17,7 @@ from celery.canvas import Signature
 from uring.client.jobs.error_text import describe_error
 from uring.client.problems import Problem
 from uring.client.sync import GiveUp, Run, Timers
+from uring.core.recipes.celery_names import delayed_tasks
 from uring.integrations.celery.broker import connect_once, is_caused_by_task
 from uring.integrations.celery.configuration import Configuration, can_use_django_client
 from uring.integrations.celery.django_project import close_old_connections
@@ -25,7 +26,6 @@ from uring.integrations.celery.producers import ReentrantProducers
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
 from uring.integrations.celery.signatures import check_arguments, decode
 from uring.integrations.instrumentation import quietly
-from uring.recipes.celery_names import delayed_tasks
 
 CONCURRENCY = 4
 """How many delayed tasks are sent at a time.  A crash can duplicate at most this many tasks."""

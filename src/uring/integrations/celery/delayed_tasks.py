@@ -17,6 +17,7 @@ from uring.client import endpoint_override
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.timers.records import Replace, check_replace
 from uring.client.sync import Timers
+from uring.core.recipes.celery_names import delayed_tasks
 from uring.integrations.celery import eager
 from uring.integrations.celery.configuration import (
     Configuration,
@@ -26,7 +27,6 @@ from uring.integrations.celery.configuration import (
 )
 from uring.integrations.celery.django_project import django_settings
 from uring.integrations.celery.signatures import encode
-from uring.recipes.celery_names import delayed_tasks
 
 if TYPE_CHECKING:
     from uring.integrations.django import TimerSet

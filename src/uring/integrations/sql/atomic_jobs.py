@@ -16,6 +16,8 @@ from attrs import frozen
 
 from uring.client.jobs.results import RolledBack
 from uring.client.jobs.retry_options import GiveUp, Snooze
+from uring.core.recipes.schedules.keys import STATE
+from uring.core.recipes.timers import Keys
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.database_errors import is_conflict, is_outage
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, confirm, require_held
@@ -25,8 +27,6 @@ from uring.integrations.sql.preparation import begin_commit, mark_skipped, phase
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
-from uring.recipes.schedules.keys import STATE
-from uring.recipes.timers import Keys
 
 ROW_SECONDS = 2.0
 """How often a job that is waiting for a row lock checks that it still holds its run."""

@@ -20,9 +20,9 @@ from msgspec.structs import replace
 
 from uring.client.jobs.timers.changes import TimerChange
 from uring.client.jobs.timers.records import UNLESS_WAITING, Replace
-from uring.recipes.due_times import TIME_MAX
-from uring.recipes.stored_json import Stored, decode
-from uring.recipes.timers import ClaimInfo, Record
+from uring.core.recipes.due_times import TIME_MAX
+from uring.core.recipes.stored_json import Stored, decode
+from uring.core.recipes.timers import ClaimInfo, Record
 
 
 class Step(Stored, frozen=True):

@@ -12,8 +12,8 @@ from typing import TypeVar
 
 from attrs import define
 
+from uring.core.recipes.assignments import PREFIX
 from uring.integrations.sql.backend import Backend, Connection
-from uring.recipes.assignments import PREFIX
 
 T = TypeVar("T")
 ITEM_OUTBOX = "uring_item_outbox"

@@ -18,12 +18,12 @@ from uring.client.jobs.timers.changes import OPERATIONS_MAX, Changed, TimerChang
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
+from uring.core.recipes.assignments import Keys
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timers import Record
 from uring.integrations.sql.backend import core_of, quoted
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.outbox_table import Row, timer_digest
-from uring.recipes.assignments import Keys
-from uring.recipes.due_times import Timetable
-from uring.recipes.timers import Record
 
 _NO_TIMETABLE = Timetable(None, None, "UTC")
 _BATCH_ITEMS = OPERATIONS_MAX // 3

@@ -16,10 +16,10 @@ from uring.client.jobs.timers.changes import TimerChange
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, put_op
+from uring.core.recipes import assignments, timers
+from uring.core.recipes.stored_json import Stored
 from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.outbox_table import Row
-from uring.recipes import assignments, timers
-from uring.recipes.stored_json import Stored
 
 Keys: TypeAlias = timers.Keys | assignments.Keys
 FENCES = 64

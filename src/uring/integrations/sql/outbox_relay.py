@@ -23,6 +23,7 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.timers.changes import Changed, TimerChange, change_timers
 from uring.client.jobs.timers.history import store_keep
 from uring.client.key_calls import KeyCalls
+from uring.core.recipes import assignments
 from uring.errors import DiskFull
 from uring.integrations.sql.change_series import Series
 from uring.integrations.sql.item_changes import change_items
@@ -36,7 +37,6 @@ from uring.integrations.sql.outbox_fences import (
 )
 from uring.integrations.sql.outbox_known_fences import KnownFences
 from uring.integrations.sql.outbox_table import Claim, OutboxTable, Row
-from uring.recipes import assignments
 
 T = TypeVar("T")
 _FIRST_PAUSE_SECONDS = 0.002

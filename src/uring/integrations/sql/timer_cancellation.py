@@ -8,11 +8,11 @@ from functools import partial
 
 from attrs import define, field, frozen
 
+from uring.core.recipes.timers import Keys, Record
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.fence_table import Run, look, while_held
 from uring.integrations.sql.outbox_fences import Fence, fence_key
 from uring.integrations.sql.outbox_table import Row, read_rows, timer_digest
-from uring.recipes.timers import Keys, Record
 
 
 class Superseded(Exception):

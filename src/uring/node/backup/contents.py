@@ -8,7 +8,7 @@ from pathlib import Path
 
 from attrs import frozen
 
-from uring.keyspace.records import CLIENT
+from uring.core.keyspace.records import CLIENT
 from uring.node.backup.backup_file import BackupDamaged, BackupReader, Manifest
 from uring.store.records import DATA
 from uring.store.snapshots import SnapshotRejected, split_chunk

@@ -18,9 +18,9 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import LoopingCall
 from twisted.python.failure import Failure
 
-from uring.engine.metrics import BackupStatus, OtherCluster
+from uring.core.engine.metrics import BackupStatus, OtherCluster
+from uring.core.keyspace.successor_revision import clock_revision
 from uring.errors import UringError
-from uring.keyspace.successor_revision import clock_revision
 from uring.node.backup.directory import Archive, ArchiveError, Kept
 from uring.node.backup.streaming import PATIENCE_SECONDS, Backup
 from uring.node.context import Context
@@ -48,7 +48,7 @@ T = TypeVar("T")
 class PeriodicBackups:
     context: Context
     begin_backup: Callable[[], Backup]
-    """See uring.engine.interface.Engine."""
+    """See uring.core.engine.interface.Engine."""
     archive: Callable[[str], Archive]
     """Returns the archive for a cluster id."""
     thread: Thread

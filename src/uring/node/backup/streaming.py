@@ -11,9 +11,9 @@ import msgspec
 from attrs import Factory, define, field
 from twisted.python.failure import Failure
 
-from uring.engine.callbacks import call_back
+from uring.core.engine.callbacks import call_back
+from uring.core.keyspace.history import ALL_RECORDS
 from uring.errors import Unavailable, UringError
-from uring.keyspace.history import ALL_RECORDS
 from uring.node.backup.backup_file import MAGIC, Manifest, Summary, block, padded
 from uring.node.context import Context
 from uring.store.snapshots import SnapshotReader
@@ -32,7 +32,7 @@ PieceDone: TypeAlias = Callable[[bytes | UringError], None]
 
 @define(eq=False)
 class Backup:
-    """One running backup.  Implements uring.engine.interface.BackupSource."""
+    """One running backup.  Implements uring.core.engine.interface.BackupSource."""
 
     _context: Context
     manifest: Manifest

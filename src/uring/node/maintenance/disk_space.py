@@ -12,13 +12,13 @@ from collections.abc import Callable
 
 from attrs import define, field
 
+from uring.core.keyspace.commands import ASSIGNMENT, IMPORT, Command, Grant, Once, Op, Put, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.keyspace.state import Readable
+from uring.core.recipes.partitions import kind_of
 from uring.errors import DiskFull
-from uring.keyspace.commands import ASSIGNMENT, IMPORT, Command, Grant, Once, Op, Put, Txn
-from uring.keyspace.keys import after
-from uring.keyspace.records import CLIENT, SYSTEM
-from uring.keyspace.state import Readable
 from uring.node.context import Context
-from uring.recipes.partitions import kind_of
 from uring.store.records import DATA
 
 CHECK_SECONDS = 1.0

@@ -16,10 +16,10 @@ from typing import Any
 from attrs import define, field, frozen
 from twisted.python.failure import Failure
 
-from uring.engine.callbacks import Done
-from uring.keyspace import history
-from uring.keyspace.commands import Compact
-from uring.keyspace.state import Readable
+from uring.core.engine.callbacks import Done
+from uring.core.keyspace import history
+from uring.core.keyspace.commands import Compact
+from uring.core.keyspace.state import Readable
 from uring.node.context import Context
 from uring.node.requests.queries import QueryRunner
 from uring.node.settings import HISTORY_CAP_BYTES

@@ -14,9 +14,9 @@ from heapq import heapify, heappop, heappush
 from attrs import define, field
 from msgspec import Struct
 
-from uring.engine.callbacks import Done
-from uring.keyspace.commands import Expire, ExpireInTerm, Lease
-from uring.keyspace.leases import term_of_ends
+from uring.core.engine.callbacks import Done
+from uring.core.keyspace.commands import Expire, ExpireInTerm, Lease
+from uring.core.keyspace.leases import term_of_ends
 
 READ_EACH_TICK = 2_000
 """Leases that a new leader reads per tick, which takes some milliseconds."""

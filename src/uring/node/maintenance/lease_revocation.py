@@ -10,11 +10,11 @@ from typing import Any
 
 from attrs import define, field
 
-from uring.engine.callbacks import Done, call_back
+from uring.core.engine.callbacks import Done, call_back
+from uring.core.keyspace import leases
+from uring.core.keyspace.commands import Lease
+from uring.core.keyspace.state import Readable
 from uring.errors import OutcomeUnknown
-from uring.keyspace import leases
-from uring.keyspace.commands import Lease
-from uring.keyspace.state import Readable
 
 
 @define(eq=False)

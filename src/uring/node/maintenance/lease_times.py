@@ -11,10 +11,10 @@ from itertools import count
 from attrs import define, field
 from msgspec import Struct
 
-from uring.keyspace.changes import Change, Event
-from uring.keyspace.commands import Lease
-from uring.keyspace.leases import GRANTS
-from uring.recipes.locks import split_key
+from uring.core.keyspace.changes import Change, Event
+from uring.core.keyspace.commands import Lease
+from uring.core.keyspace.leases import GRANTS
+from uring.core.recipes.locks import split_key
 
 LOCKS_MAX = 10_000
 """The number of locks with known releases.  The oldest release is dropped first."""

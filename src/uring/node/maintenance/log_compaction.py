@@ -12,7 +12,7 @@ from functools import partial
 from attrs import define, field
 from twisted.internet.interfaces import IDelayedCall
 
-from uring.keyspace.history import compacted_keys, floor, present
+from uring.core.keyspace.history import compacted_keys, floor, present
 from uring.node.context import Context
 from uring.node.snapshot_transfer import SnapshotTransfers
 from uring.store.disk_thread import Job

@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 
 from attrs import define, field
 
-from uring.auth.tokens import DAMAGED
-from uring.engine.callbacks import Done
-from uring.keyspace.commands import Txn
+from uring.core.auth.tokens import DAMAGED
+from uring.core.engine.callbacks import Done
+from uring.core.keyspace.commands import Txn
 from uring.node.context import Context
 
 

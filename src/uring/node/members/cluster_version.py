@@ -15,11 +15,11 @@ from contextlib import suppress
 
 from attrs import define
 
+from uring.core.keyspace.commands import Command, Grant, Put, Txn, unwrapped
+from uring.core.keyspace.keys import value_bytes_max
+from uring.core.keyspace.leases import EARLIER_ID_END, LARGER_IDS_VERSION
+from uring.core.keyspace.txn_validation import largest_value
 from uring.errors import BadRequest
-from uring.keyspace.commands import Command, Grant, Put, Txn, unwrapped
-from uring.keyspace.keys import value_bytes_max
-from uring.keyspace.leases import EARLIER_ID_END, LARGER_IDS_VERSION
-from uring.keyspace.txn_validation import largest_value
 from uring.node.context import Context
 from uring.node.fail_stop import ProgramTooOld
 from uring.node.members.member import encode_member

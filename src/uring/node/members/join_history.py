@@ -9,8 +9,8 @@ from collections.abc import Set
 
 import msgspec
 
-from uring.keyspace import history
-from uring.keyspace.state import Readable, Transaction
+from uring.core.keyspace import history
+from uring.core.keyspace.state import Readable, Transaction
 
 SINCE_VERSION = 3
 """The first cluster version with this record.  Earlier members have joined at revision 0."""

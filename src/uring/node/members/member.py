@@ -7,7 +7,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
-from uring.keyspace.commands import Call
+from uring.core.keyspace.commands import Call
 
 
 class MemberRecord(Struct, frozen=True, array_like=True):

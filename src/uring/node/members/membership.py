@@ -17,6 +17,8 @@ from typing import Literal
 from attrs import define, field
 from twisted.internet.defer import Deferred, fail, succeed
 
+from uring.core.keyspace import idempotency
+from uring.core.keyspace.commands import Call
 from uring.errors import (
     Conflict,
     NotFound,
@@ -28,8 +30,6 @@ from uring.errors import (
     UringError,
     error_class,
 )
-from uring.keyspace import idempotency
-from uring.keyspace.commands import Call
 from uring.node.context import Context
 from uring.node.members.admission import Admission, other_data_directory
 from uring.node.members.cluster_version import ClusterVersion

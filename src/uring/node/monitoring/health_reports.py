@@ -8,7 +8,8 @@ import msgspec
 from attrs import Factory, define, field, frozen
 from msgspec import Struct
 
-from uring.engine.metrics import BackupStatus
+from uring.core.engine.metrics import BackupStatus
+from uring.core.watch import Hub
 from uring.node.context import Context
 from uring.node.maintenance.disk_space import DiskSpace
 from uring.node.members.rollback_detection import AppliedByPeers
@@ -16,7 +17,6 @@ from uring.node.monitoring.timeline import Seen, Timeline
 from uring.node.requests.availability import ServingStatus
 from uring.node.requests.command_batches import Proposals
 from uring.peers.messages import Report
-from uring.watch import Hub
 
 EVERY_SECONDS = 1.0
 BODY_BYTES_MAX = 1 << 16

@@ -10,13 +10,13 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from uring.engine.timer_activity import TimerActivities, TimerActivity
-from uring.keyspace.changes import Change, Event
-from uring.keyspace.records import CLIENT, KeyValue, unpack, value_start
-from uring.recipes.keyed_timers import TIME_DIGITS
-from uring.recipes.stored_json import decoder
-from uring.recipes.timer_endings import apparent_ending
-from uring.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, ClaimInfo, Record
+from uring.core.engine.timer_activity import TimerActivities, TimerActivity
+from uring.core.keyspace.changes import Change, Event
+from uring.core.keyspace.records import CLIENT, KeyValue, unpack, value_start
+from uring.core.recipes.keyed_timers import TIME_DIGITS
+from uring.core.recipes.stored_json import decoder
+from uring.core.recipes.timer_endings import apparent_ending
+from uring.core.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, ClaimInfo, Record
 
 _PREFIX = CLIENT + PREFIX.encode()
 _match_claim = re.compile(rb"(%b([^/]{1,%d})/)run/(.+)" % (_PREFIX, SET_NAME_BYTES_MAX), re.S).match

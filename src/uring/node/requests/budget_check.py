@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from attrs import define, field
 
+from uring.core.keyspace.commands import Command, DeleteRange, Once, Txn, unwrapped
+from uring.core.keyspace.limits import ONCE_RESULT_BYTES_MAX
 from uring.errors import Conflict, Overloaded, TooLarge, Unavailable, UringError
-from uring.keyspace.commands import Command, DeleteRange, Once, Txn, unwrapped
-from uring.keyspace.limits import ONCE_RESULT_BYTES_MAX
 from uring.node.context import Context
 from uring.store.failures import StoreFailed
 

@@ -25,15 +25,15 @@ from attrs import define, field
 from msgspec import Struct
 from msgspec.structs import replace
 
-from uring.engine.callbacks import Check, Done, Retryable, call_back, one_by_one, with_refusals
-from uring.engine.metrics import Measures
+from uring.core.engine.callbacks import Check, Done, Retryable, call_back, one_by_one, with_refusals
+from uring.core.engine.metrics import Measures
+from uring.core.keyspace.batch_deduplication import WINDOW
+from uring.core.keyspace.commands import Command, GrantUnused, Once, Txn, unwrapped
+from uring.core.keyspace.entry_encoding import ProposalError, decode_commands, encode_commands, join
+from uring.core.keyspace.limits import COMMAND_BYTES_MAX
+from uring.core.keyspace.state_machine import Applied
+from uring.core.keyspace.txn_validation import count_parts
 from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, UringError
-from uring.keyspace.batch_deduplication import WINDOW
-from uring.keyspace.commands import Command, GrantUnused, Once, Txn, unwrapped
-from uring.keyspace.entry_encoding import ProposalError, decode_commands, encode_commands, join
-from uring.keyspace.limits import COMMAND_BYTES_MAX
-from uring.keyspace.state_machine import Applied
-from uring.keyspace.txn_validation import count_parts
 from uring.node.settings import NodeSettings
 
 BATCH_COMMANDS_MAX = 2048
@@ -169,7 +169,7 @@ class Proposals:
         """Make a batch of queued commands and return its sequence number and its encoding.
 
         Return None if nothing is queued, or while the queue must wait: the state machine can tell
-        only :data:`~uring.keyspace.batch_deduplication.WINDOW` unanswered batches apart, and a
+        only :data:`~uring.core.keyspace.batch_deduplication.WINDOW` unanswered batches apart, and a
         batch that will be postponed, or refused because the tokens have changed, must be repeated
         first.
         """

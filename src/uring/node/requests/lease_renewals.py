@@ -19,9 +19,9 @@ from itertools import islice
 from attrs import define, field
 from msgspec import Struct
 
-from uring.engine.callbacks import Check, Done, call_back
-from uring.keyspace.commands import KeepAlive, Lease
-from uring.keyspace.leases import ID_END
+from uring.core.engine.callbacks import Check, Done, call_back
+from uring.core.keyspace.commands import KeepAlive, Lease
+from uring.core.keyspace.leases import ID_END
 from uring.node.context import Context
 from uring.node.maintenance.lease_expiry import LeaseExpiry
 from uring.node.requests.availability import ServingStatus
@@ -97,7 +97,7 @@ class Renewals:
     def add(
         self, commands: Sequence[KeepAlive], done: Done, check: Check | None, client: object
     ) -> None:
-        """See :meth:`uring.engine.interface.Engine.submit`."""
+        """See :meth:`uring.core.engine.interface.Engine.submit`."""
         request = _Request(commands, done, check, client, self.context.clock.seconds())
         has_room = self.waiting + len(commands) <= self.context.settings.waiting_commands
         if not (has_room and all(0 < each.lease < ID_END for each in commands)):

@@ -9,8 +9,8 @@ from itertools import count
 from attrs import define, field
 from twisted.internet.defer import Deferred, fail, succeed
 
+from uring.core.keyspace import leases
 from uring.errors import Overloaded
-from uring.keyspace import leases
 from uring.node.context import Context
 from uring.node.maintenance.lease_expiry import LeaseExpiry
 from uring.node.maintenance.lease_times import LeaseTimes

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from attrs import define, field
 from msgspec import Struct
 
-from uring.engine.callbacks import Check, Done, call_back, with_refusals
+from uring.core.engine.callbacks import Check, Done, call_back, with_refusals
+from uring.core.keyspace.commands import Query
 from uring.errors import Overloaded, Unavailable
-from uring.keyspace.commands import Query
 from uring.node.settings import NodeSettings
 
 

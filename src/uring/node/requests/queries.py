@@ -25,14 +25,14 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
-from uring.engine.callbacks import Check, Done, call_back
+from uring.core.engine.callbacks import Check, Done, call_back
+from uring.core.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
+from uring.core.keyspace.omitted_values import complete, is_incomplete
+from uring.core.keyspace.paging import Cursors
+from uring.core.keyspace.queries import answer, answer_within
+from uring.core.keyspace.txn_validation import count_parts
+from uring.core.keyspace.work_budget import Budget, OverBudget
 from uring.errors import OutcomeUnknown, Overloaded, Unavailable
-from uring.keyspace.commands import Op, Query, Range, RangeResult, Txn, TxnResult
-from uring.keyspace.omitted_values import complete, is_incomplete
-from uring.keyspace.paging import Cursors
-from uring.keyspace.queries import answer, answer_within
-from uring.keyspace.txn_validation import count_parts
-from uring.keyspace.work_budget import Budget, OverBudget
 from uring.node.context import Context
 from uring.node.interfaces import Thread
 from uring.node.requests.linearizable_reads import WaitingRead

@@ -24,9 +24,9 @@ from tests.long.sim.world import World
 from uring.client import context
 from uring.client.jobs.timers import backlogs, changes, due_queue, history_cleanup
 from uring.client.partitions import worker_options
+from uring.core.keyspace.commands import Revoke
+from uring.core.keyspace.records import CLIENT
 from uring.integrations.sql.outbox_table import OutboxTable
-from uring.keyspace.commands import Revoke
-from uring.keyspace.records import CLIENT
 
 WORKLOADS = (
     *(TimerWorkload, OutboxWorkload, ScheduleWorkload, TimerWorkload, OutboxWorkload),

@@ -11,9 +11,9 @@ from uring.client.jobs.claim import BatchingSession, Claim, Operations, Records
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, put_op
-from uring.recipes.schedules.history import history_key
-from uring.recipes.schedules.keys import RUN, STATE
-from uring.recipes.schedules.state import Attempt, State, encode
+from uring.core.recipes.schedules.history import history_key
+from uring.core.recipes.schedules.keys import RUN, STATE
+from uring.core.recipes.schedules.state import Attempt, State, encode
 
 
 def is_unchanged(name: str, read: Item | None) -> Operations:

@@ -8,11 +8,11 @@ from uring.client.jobs.past_run import PastRun
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.core.recipes.retry_and_crash_rules import outcome_of
+from uring.core.recipes.schedules.history import all_keys, history_keys, past_attempts
+from uring.core.recipes.schedules.keys import RUN, STATE
+from uring.core.recipes.schedules.state import State, encode
 from uring.errors import Conflict, NotFound
-from uring.recipes.retry_and_crash_rules import outcome_of
-from uring.recipes.schedules.history import all_keys, history_keys, past_attempts
-from uring.recipes.schedules.keys import RUN, STATE
-from uring.recipes.schedules.state import State, encode
 
 
 async def history(calls: KeyCalls, name: str) -> list[PastRun]:

@@ -24,11 +24,10 @@ from uring.client.jobs.schedules.session import ScheduleWorker
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.results import Item
 from uring.client.transactions import delete_op, put_op
-from uring.errors import UringError
-from uring.recipes.due_times import Timetable
-from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED
-from uring.recipes.schedules.keys import CRASHES, RUN, STATE
-from uring.recipes.schedules.state import (
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED
+from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE
+from uring.core.recipes.schedules.state import (
     Attempt,
     Crashes,
     Missed,
@@ -38,6 +37,7 @@ from uring.recipes.schedules.state import (
     encode,
     run_id,
 )
+from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 from uring.utils.runtime.thread_pool import ReusedThreads
 

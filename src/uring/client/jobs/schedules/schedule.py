@@ -21,11 +21,11 @@ from uring.client.jobs.time_arguments import check_time, make_timetable, now_ms
 from uring.client.key_calls import KeyCalls
 from uring.client.locks.queue import check_name
 from uring.client.transactions import get_op
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.schedules.history import history_key
+from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE
+from uring.core.recipes.schedules.state import Crashes, Missed, State, run_id
 from uring.errors import NotFound
-from uring.recipes.due_times import Timetable
-from uring.recipes.schedules.history import history_key
-from uring.recipes.schedules.keys import CRASHES, RUN, STATE
-from uring.recipes.schedules.state import Crashes, Missed, State, run_id
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -9,8 +9,8 @@ from uring.client.context import process_name
 from uring.client.jobs.claim import BatchingSession
 from uring.client.jobs.schedules.claim_order import Order, Ranking
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.recipes.schedules.keys import LIVE, RUN, WORKER
-from uring.recipes.schedules.state import Offer, WorkerInfo, encode
+from uring.core.recipes.schedules.keys import LIVE, RUN, WORKER
+from uring.core.recipes.schedules.state import Offer, WorkerInfo, encode
 
 if TYPE_CHECKING:
     from uring.client.context import Context

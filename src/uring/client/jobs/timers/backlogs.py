@@ -28,10 +28,10 @@ from uring.client.jobs.timers.due_queue import Due, ZoneCheck
 from uring.client.results import Item, Page, cursor_after
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
+from uring.core.recipes.due_times import TIME_MAX
+from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
+from uring.core.recipes.timers import Entry
 from uring.errors import UringError
-from uring.recipes.due_times import TIME_MAX
-from uring.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
-from uring.recipes.timers import Entry
 from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:

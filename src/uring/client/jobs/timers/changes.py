@@ -19,9 +19,9 @@ from uring.client.key_calls import KeyCalls
 from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.transport.json_text import encode_trusted
+from uring.core.recipes.timer_history import add_cancellation, keep_of
+from uring.core.recipes.timers import ClaimInfo, Keys, Record
 from uring.errors import DiskFull, UringError
-from uring.recipes.timer_history import add_cancellation, keep_of
-from uring.recipes.timers import ClaimInfo, Keys, Record
 from uring.utils.batching import batched
 from uring.utils.runtime.base import Task
 

@@ -17,9 +17,9 @@ from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.lease_renewal import HeldLease
 from uring.client.results import Item, parse_item
 from uring.client.transactions import compare, delete_op, get_op, put_op
-from uring.recipes.due_times import is_known_zone
-from uring.recipes.keyed_timers import SlotInfo
-from uring.recipes.timers import ClaimInfo
+from uring.core.recipes.due_times import is_known_zone
+from uring.core.recipes.keyed_timers import SlotInfo
+from uring.core.recipes.timers import ClaimInfo
 
 
 class Claim(Step):

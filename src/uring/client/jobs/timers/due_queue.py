@@ -14,10 +14,10 @@ from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
 from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
+from uring.core.recipes.due_times import is_known_zone
+from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
+from uring.core.recipes.timers import Entry, Keys
 from uring.errors import UringError
-from uring.recipes.due_times import is_known_zone
-from uring.recipes.retry_and_crash_rules import SUSPECT_CRASHES
-from uring.recipes.timers import Entry, Keys
 from uring.utils.runtime.base import Condition, Runtime
 
 if TYPE_CHECKING:

@@ -10,10 +10,10 @@ import msgspec
 from uring.client.jobs.past_run import PastRun
 from uring.client.key_calls import KeyCalls
 from uring.client.transactions import compare, delete_op, get_op, put_op
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timer_history import Event, History, SetOptions, keep_of
+from uring.core.recipes.timers import Keys
 from uring.errors import DiskFull
-from uring.recipes.due_times import Timetable
-from uring.recipes.timer_history import Event, History, SetOptions, keep_of
-from uring.recipes.timers import Keys
 
 if TYPE_CHECKING:
     from uring.client.context import Context

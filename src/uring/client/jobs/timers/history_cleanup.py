@@ -13,9 +13,9 @@ from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op
 from uring.client.transport.rest_operations import Operation
+from uring.core.recipes.timer_history import NAMES_MAX, History
+from uring.core.recipes.timers import Keys
 from uring.errors import NotFound
-from uring.recipes.timer_history import NAMES_MAX, History
-from uring.recipes.timers import Keys
 from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from uring.client.jobs.timers.exchange import Found, Step
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.lease_renewal import HeldLease
 from uring.client.transactions import compare, put_op
-from uring.recipes.timers import ClaimInfo
+from uring.core.recipes.timers import ClaimInfo
 from uring.utils.runtime.base import Condition
 
 

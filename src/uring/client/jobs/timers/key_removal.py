@@ -15,7 +15,7 @@ from uring.client.jobs.timers.changes import BULK_BATCH, TimerChange, change_tim
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
-from uring.recipes.timers import ClaimInfo, Keys, Record
+from uring.core.recipes.timers import ClaimInfo, Keys, Record
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -18,7 +18,7 @@ from uring.client.jobs.timers.backlog import Backlog
 from uring.client.jobs.timers.backlogs import Backlogs
 from uring.client.jobs.timers.due_queue import STAND_IN_MS, Due, ZoneCheck, step_back_until
 from uring.client.results import Item
-from uring.recipes.keyed_timers import KeyedIndex
+from uring.core.recipes.keyed_timers import KeyedIndex
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -12,9 +12,9 @@ from uring.client.jobs.timers.release import EndingRemoval, Release
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
-from uring.recipes.keyed_timers import SlotInfo
-from uring.recipes.retry_and_crash_rules import GIVEN_UP
-from uring.recipes.timers import ClaimInfo, Record
+from uring.core.recipes.keyed_timers import SlotInfo
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP
+from uring.core.recipes.timers import ClaimInfo, Record
 from uring.utils.runtime.base import Condition
 
 

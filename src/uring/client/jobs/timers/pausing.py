@@ -10,7 +10,7 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.results import Item
 from uring.client.transactions import compare, put_op
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.recipes.timers import Keys, Pause, WorkerInfo
+from uring.core.recipes.timers import Keys, Pause, WorkerInfo
 
 if TYPE_CHECKING:
     from uring.client.context import Context

@@ -16,9 +16,9 @@ from uring.client.data_types import UNTYPED, DataType
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.time_arguments import check_time, check_zone, make_timetable
 from uring.client.values import Data
-from uring.recipes.due_times import TIME_MAX, Timetable
-from uring.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
-from uring.recipes.timers import Record
+from uring.core.recipes.due_times import TIME_MAX, Timetable
+from uring.core.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
+from uring.core.recipes.timers import Record
 
 UNLESS_WAITING: Final = "unless_waiting"
 Replace: TypeAlias = bool | Literal["unless_waiting"]

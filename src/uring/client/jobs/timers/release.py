@@ -19,10 +19,10 @@ from uring.client.jobs.timers.exchange import Found, Operations, Step, all_hold
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op
-from uring.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
-from uring.recipes.timer_endings import Ending, apparent_ending
-from uring.recipes.timer_history import Event, add_event
-from uring.recipes.timers import ClaimInfo, Entry, Record
+from uring.core.recipes.retry_and_crash_rules import GIVEN_UP, INTERRUPTED, outcome_of
+from uring.core.recipes.timer_endings import Ending, apparent_ending
+from uring.core.recipes.timer_history import Event, add_event
+from uring.core.recipes.timers import ClaimInfo, Entry, Record
 
 RETRY_MS = 30_000
 """How long a timer waits if this worker cannot use its record."""

@@ -16,7 +16,7 @@ from uring.client.jobs.timers.keyed_queue import KeyedQueue
 from uring.client.jobs.timers.limit_lookup import LimitLookup
 from uring.client.jobs.timers.limits import Limits
 from uring.client.results import Item
-from uring.recipes.timers import Keys
+from uring.core.recipes.timers import Keys
 from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:

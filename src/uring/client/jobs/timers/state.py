@@ -13,7 +13,7 @@ from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
-from uring.recipes.timers import Keys
+from uring.core.recipes.timers import Keys
 from uring.utils.runtime.thread_pool import ReusedThreads
 
 if TYPE_CHECKING:

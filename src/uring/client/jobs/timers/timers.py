@@ -53,9 +53,9 @@ from uring.client.key_calls import KeyCalls
 from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.transactions import delete_op
 from uring.client.values import Data
+from uring.core.recipes.keyed_timers import PERIOD_MS
+from uring.core.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 from uring.errors import UringError
-from uring.recipes.keyed_timers import PERIOD_MS
-from uring.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 
 if TYPE_CHECKING:
     from uring.client.context import Context

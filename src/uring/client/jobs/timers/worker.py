@@ -33,8 +33,8 @@ from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.recipes.timer_history import keep_of
-from uring.recipes.timers import ClaimInfo, Keys, WorkerInfo
+from uring.core.recipes.timer_history import keep_of
+from uring.core.recipes.timers import ClaimInfo, Keys, WorkerInfo
 from uring.utils.runtime.base import Condition
 from uring.utils.runtime.thread_pool import ReusedThreads
 

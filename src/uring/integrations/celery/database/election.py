@@ -15,11 +15,11 @@ from uring.client.jobs.clock import JobClock
 from uring.client.jobs.error_text import describe_error
 from uring.client.problems import Problem
 from uring.client.sync import Leadership
+from uring.core.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration
 from uring.integrations.celery.entry_problems import subject
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
-from uring.recipes.celery_names import ACTIVE_BEAT, ELECTION
 from uring.utils.runtime.threaded import process_loop, run
 
 HEARTBEAT_SECONDS = 5

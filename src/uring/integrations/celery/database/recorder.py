@@ -12,12 +12,12 @@ from typing import Any
 import msgspec
 from celery import Celery
 
+from uring.core.recipes.celery_names import SENT, UNRECORDED
+from uring.core.recipes.stored_json import decode
 from uring.errors import UringError
 from uring.integrations.celery.configuration import Configuration
 from uring.integrations.celery.database.rows import LastRun, OutdatedEntry, RowEntry, save_run
 from uring.integrations.celery.entry_problems import EntryProblems
-from uring.recipes.celery_names import SENT, UNRECORDED
-from uring.recipes.stored_json import decode
 
 REMEMBERED_MAX = 1000
 RETRY_SHARE = 0.1

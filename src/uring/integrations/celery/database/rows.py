@@ -13,8 +13,8 @@ from django.db import connections, router, transaction
 from django.utils import timezone
 from django_celery_beat.schedulers import ModelEntry
 
+from uring.core.recipes.stored_json import Stored
 from uring.integrations.celery.configuration import read_ttl
-from uring.recipes.stored_json import Stored
 
 LOCK_WAIT_MS = 20
 """How long a write waits for another transaction.  Beat sends nothing meanwhile."""

@@ -16,6 +16,7 @@ from celery import Celery
 from django import db
 from django_celery_beat import schedulers
 
+from uring.core.recipes.celery_names import ACTIVE_BEAT
 from uring.integrations.celery.base_scheduler import BaseScheduler
 from uring.integrations.celery.broker import is_refusal
 from uring.integrations.celery.database.election import RETRY_SECONDS, Candidate, Term
@@ -23,7 +24,6 @@ from uring.integrations.celery.database.installer import Installer
 from uring.integrations.celery.database.recorder import Recorder
 from uring.integrations.celery.database.rows import OutdatedEntry, RowEntry
 from uring.integrations.celery.entry_problems import EntryProblems
-from uring.recipes.celery_names import ACTIVE_BEAT
 
 CONNECTION_SECONDS = 5.0
 """The minimum time to keep a database connection open, because reconnecting delays tasks."""

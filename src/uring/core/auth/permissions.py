@@ -1,0 +1,97 @@
+"""The role and the keys that each command, query and watch needs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from attrs import frozen
+
+from uring.core.auth.tokens import Token
+from uring.core.keyspace.commands import (
+    Command,
+    Compact,
+    DeleteRange,
+    GetLease,
+    GetLeases,
+    Once,
+    Op,
+    Put,
+    Query,
+    RaiseCounters,
+    Range,
+    Step,
+    Txn,
+)
+from uring.core.keyspace.keys import AUTH, after
+from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.keyspace.txn_validation import only_reads
+from uring.errors import Forbidden
+
+_LEVELS = {"read": 0, "write": 1, "admin": 2}
+
+
+@frozen
+class Permission:
+    """A role, and ranges of keys: pairs of the first name and the end."""
+
+    role: str
+    ranges: tuple[tuple[bytes, bytes], ...] = ()
+
+
+READ, ADMIN = Permission("read"), Permission("admin")
+
+
+def needed(request: Command | Query) -> Permission:
+    """Return the permission that a command or query needs."""
+    if isinstance(request, Step):  # it writes the record of its call, even if it only reads
+        return Permission("write", needed(request.command).ranges)
+    if isinstance(request, Once):
+        return needed(request.command)
+    if isinstance(request, Put | DeleteRange | Txn | Range):
+        ranges = tuple(dict.fromkeys(_ranges(request)))
+        return Permission("read" if only_reads(request) else "write", ranges)
+    if isinstance(request, Compact | RaiseCounters):
+        return ADMIN
+    # The keys of a lease are checked when they are known: see uring.api.authorization.
+    return READ if isinstance(request, GetLease | GetLeases) else Permission("write")
+
+
+def _ranges(op: Op) -> Iterator[tuple[bytes, bytes]]:
+    if isinstance(op, Txn):
+        for compare in op.compares:
+            yield compare.key, compare.end
+        for each in (*op.then, *op.otherwise):
+            yield from _ranges(each)
+    else:
+        yield op.key, b"" if isinstance(op, Put) else op.end
+
+
+def refusal(token: Token, needed: Permission) -> Forbidden | None:
+    """Return why ``token`` does not give the permission, None if it does."""
+    role = needed.role
+    if any(name <= AUTH < (end or name + b"\0") for name, end in needed.ranges):
+        role = "admin"
+    if _LEVELS[token.role] < _LEVELS[role]:
+        return Forbidden(f"the role {role} is required, and this token has the role {token.role}")
+    if role != "read" and token.prefixes and any(name[:1] == SYSTEM for name, _ in needed.ranges):
+        return Forbidden("a token without prefixes is required, and this one has prefixes")
+    return outside(token, needed.ranges)
+
+
+def outside(token: Token, ranges: Iterable[tuple[bytes, bytes]]) -> Forbidden | None:
+    """Return why ``token`` does not give access to all of these keys, or None."""
+    if not token.prefixes:
+        return None
+    prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
+    for name, end in ranges:
+        if not end and name.startswith(prefixes):
+            continue  # the usual case, of which a lease or a transaction has thousands
+        if name[:1] == CLIENT and not any(
+            name.startswith(prefix) and end <= after(prefix) for prefix in prefixes
+        ):
+            where = ", ".join(repr(prefix[:64]) for prefix in token.prefixes)
+            key = name[1:65].decode(errors="replace")
+            return Forbidden(
+                f"this token gives access to keys that begin with {where}, not to {key!r}"
+            )
+    return None

@@ -1,0 +1,321 @@
+"""Access tokens.
+
+All tokens are in the value of one key.  A token is "ID.SECRET"; the value contains the SHA-256 of
+the secret.  A slow hash would make guessing a password expensive, but a secret of 256 random bits
+cannot be guessed.
+
+The role of a client's certificate is a token without a secret: its name is that of the certificate,
+and its digest is empty.  Releases that know no certificates keep such a token, list it and can
+remove it, but accept no text for it, because no SHA-256 is empty.  They would drop a new field.
+
+Each batch in the log names the revision of this key.  A batch that was checked against older tokens
+has no effect.
+
+Release 0.1.0 let clients overwrite the key.  A value that cannot be decoded does not count: the
+tokens before it stay valid.  If these are not known any more, nobody has access until
+``uring recover --admin-token`` adds a token.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import re
+import secrets
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Literal, TypeAlias, get_args
+
+import msgspec
+from attrs import define, field
+from msgspec import Struct
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+
+from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
+from uring.core.keyspace.keys import AUTH, auth_revision
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.records import KeyValue
+from uring.core.keyspace.state import Readable
+from uring.errors import BadRequest, Conflict, NotFound
+
+Role: TypeAlias = Literal["read", "write", "admin"]
+ROLES = get_args(Role)
+TOKENS_MAX = 1024
+"""Every node has all tokens in memory."""
+PREFIXES_MAX = 16
+NAME_BYTES_MAX = 255
+RETRIES_MAX = 100
+"""The waiting calls that are repeated in one tick, which takes some 10 ms.  Those of a whole fleet
+would take so long that no election could succeed."""
+NO_SECRET = b""
+"""The digest of a token for a certificate."""
+TEXT_BYTES_MAX = 256
+"""Longer tokens are rejected without hashing them; valid ones have 60 bytes."""
+INITIAL = "initial"
+"""The name of the token of --initial-token."""
+RECOVERED = "recovered"
+"""The name of a token that was added by a command on a node's machine."""
+DAMAGED = "the stored tokens are damaged; run `uring recover --admin-token` on a node's machine"
+RecordBefore: TypeAlias = Callable[[bytes, int], bytes | None]
+"""See :func:`uring.core.keyspace.history.record_before`."""
+_ID = re.compile(r"[0-9a-f]{16}")
+
+
+class Token(Struct, frozen=True, array_like=True):
+    id: str
+    digest: bytes
+    role: str
+    prefixes: tuple[str, ...] = ()
+    """The token gives access to keys that begin with one of these; all keys if there are none."""
+    name: str = ""
+    created: int = 0
+    """The revision of the keyspace when the token was added."""
+
+    @property
+    def is_certificate(self) -> bool:
+        """Whether the clients whose certificates have this name hold the token."""
+        return self.digest == NO_SECRET
+
+
+_DECODER = msgspec.msgpack.Decoder(tuple[Token, ...])
+QUERY = Range(AUTH)
+"""Reads the key that the functions below need."""
+
+
+def load(found: RangeResult, presumed: tuple[Token, ...] = ()) -> tuple[Token, ...]:
+    """Return the stored tokens, or ``presumed`` if the cluster has never stored any."""
+    return decode(found.items[0].value) if found.items else presumed
+
+
+def decode(value: bytes) -> tuple[Token, ...]:
+    """Return the tokens in the value of the key AUTH.  Raises Conflict."""
+    try:
+        tokens = _DECODER.decode(value)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        raise Conflict(DAMAGED) from None
+    if any(token.role not in ROLES for token in tokens):
+        raise Conflict(DAMAGED)
+    return tokens
+
+
+def _last_valid(record: bytes | None, before: RecordBefore) -> tuple[Token, ...] | None:
+    """Return the tokens before the damaged ``record``, None if they are not known."""
+    while record:
+        item = KeyValue(AUTH, record)
+        with suppress(Conflict):
+            return decode(item.value)
+        record = b"" if item.version == 1 else before(AUTH, item.mod_revision)
+    return None if record is None else ()
+
+
+def _store(found: RangeResult, tokens: tuple[Token, ...]) -> Txn:
+    revision = found.items[0].mod_revision if found.items else 0
+    put = Put(AUTH, msgspec.msgpack.encode(tokens))
+    return Txn((Compare(AUTH, "mod", "=", revision),), (put,))
+
+
+def add(
+    found: RangeResult,
+    token: Token,
+    certificate: str | None = None,
+    presumed: tuple[Token, ...] = (),
+) -> Txn:
+    """Return the transaction that adds a token; the first one must be an admin's.
+
+    ``certificate`` is the name in the certificate of the client that asks.
+    """
+    _check(token)
+    tokens = load(found, presumed)
+    if len(tokens) >= TOKENS_MAX:
+        raise Conflict(f"there are already {TOKENS_MAX} tokens, the maximum; remove some")
+    if any(each.id == token.id for each in tokens):
+        raise Conflict("a token with this id already exists; try again")
+    for each in tokens:
+        if token.is_certificate and each.is_certificate and each.name == token.name:
+            raise Conflict(
+                f"the certificate {token.name!r} already has the role {each.role}; remove the "
+                f"token {each.id} first"
+            )
+    if not tokens and token.role != "admin":
+        raise Conflict(
+            "the first token must have the role admin, because only such a token can add others"
+        )
+    if not tokens and token.is_certificate and token.name != certificate:
+        raise Conflict(
+            f"only a client with the certificate {token.name!r} can make it the first token, "
+            "because all others lose their access; add an admin token with a secret first"
+        )
+    return _store(found, (*tokens, replace(token, created=found.revision)))
+
+
+def added(txn: Txn) -> Token:
+    """Return the token that ``txn``, the result of :func:`add`, adds."""
+    put = txn.then[0]
+    assert isinstance(put, Put) and put.value is not None
+    return decode(put.value)[-1]
+
+
+def recover(found: RangeResult, token: Token) -> Txn:
+    """Return the transaction that adds an admin's token whatever tokens there are.
+
+    It can be repeated, and replaces a damaged value.
+    """
+    others = []
+    with suppress(Conflict):
+        others = [each for each in load(found) if each.id != token.id]
+    return _store(found, (*others, replace(token, created=found.revision)))
+
+
+def add_initial(found: RangeResult, token: Token) -> Txn:
+    """Return the transaction that stores ``token``, unless the cluster has ever had a token."""
+    return Txn((), (QUERY,)) if found.items else _store(found, (token,))
+
+
+def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> Txn:
+    """Return the transaction that removes a token, unless the others would have no admin."""
+    tokens = load(found, presumed)
+    rest = tuple(token for token in tokens if token.id != name)
+    if len(rest) == len(tokens):
+        raise NotFound("the token does not exist")
+    if rest and not any(token.role == "admin" for token in rest):
+        raise Conflict(
+            "this is the last token with the role admin; remove all other tokens first, or add "
+            "another admin token"
+        )
+    return _store(found, rest)
+
+
+def new_id_and_secret() -> tuple[str, str]:
+    """Return the two parts of a new token."""
+    return secrets.token_hex(8), secrets.token_urlsafe(32)
+
+
+def is_id(text: str) -> bool:
+    """Tell whether ``text`` can be the ID of a token."""
+    return _ID.fullmatch(text) is not None
+
+
+def _check(token: Token) -> None:
+    if token.role not in ROLES:
+        raise BadRequest(f"the role must be one of {', '.join(ROLES)}")
+    if token.role == "admin" and token.prefixes:
+        raise BadRequest("a token with the role admin cannot have prefixes")
+    if len(token.prefixes) > PREFIXES_MAX:
+        raise BadRequest(f"a token can have at most {PREFIXES_MAX} prefixes")
+    try:
+        sizes = [len(prefix.encode()) for prefix in token.prefixes]
+        name_size = len(token.name.encode())
+    except UnicodeEncodeError:
+        raise BadRequest("a string has half of a surrogate pair; send whole characters") from None
+    if not all(0 < size <= KEY_BYTES_MAX for size in sizes):
+        raise BadRequest(
+            f"a prefix must have 1 to {KEY_BYTES_MAX} bytes; leave it out for access to all keys"
+        )
+    if token.is_certificate and not name_size:
+        raise BadRequest("a token for a certificate needs its name, which is its common name (CN)")
+    if name_size > NAME_BYTES_MAX:
+        raise BadRequest(f"the name of a token must have at most {NAME_BYTES_MAX} bytes")
+
+
+@define(eq=False)
+class Access:
+    revision: int = 0
+    """The revision of the key AUTH; what was derived from the tokens is valid until it changes."""
+    on_change: list[Callable[[], None]] = field(factory=list)
+    """Called after each change.  They must not raise."""
+    presumed: tuple[Token, ...] = field(default=(), init=False)
+    """The tokens that apply until the cluster stores its first token.  See :meth:`presume`."""
+    _is_current: bool = True
+    _tokens: dict[str, Token] = field(factory=dict, init=False)
+    _certificates: dict[str | None, Token] = field(factory=dict, init=False)
+    is_damaged: bool = field(default=False, init=False)
+    """Whether the value of the key cannot be decoded."""
+    is_locked: bool = field(default=False, init=False)
+    """Whether the tokens before that value are not known either, so that nobody has access."""
+    _waiting: list[Deferred[None]] = field(factory=list, init=False)
+
+    @property
+    def is_current(self) -> bool:
+        """Whether there are certainly no newer tokens, because the node has the newest state.
+
+        The engine sets this at every tick.
+        """
+        return self._is_current
+
+    @is_current.setter
+    def is_current(self, is_current: bool) -> None:
+        self._is_current = is_current
+        waiting, self._waiting = self._waiting[:RETRIES_MAX], self._waiting[RETRIES_MAX:]
+        for each in waiting:
+            each.callback(None)
+
+    def next_update(self) -> Deferred[None]:
+        """Fire when the engine sets ``is_current`` again: a call that has failed may now succeed.
+
+        Calls that wait for a leader need no timers of their own.  If there are many, they take
+        turns.
+        """
+        waiting: Deferred[None] = Deferred()
+        self._waiting.append(waiting)
+        return waiting
+
+    @property
+    def is_open(self) -> bool:
+        """Whether there are certainly no tokens, so that everything is allowed."""
+        return self.is_current and not self.required
+
+    @property
+    def required(self) -> bool:
+        """Whether there are tokens, so that each client needs one."""
+        return bool(self._tokens) or self.is_locked
+
+    def load(self, state: Readable, before: RecordBefore = lambda name, revision: None) -> None:
+        """Read the tokens from the state, whatever it contains."""
+        revision = auth_revision(state)
+        if revision == self.revision:
+            return
+        self.revision, record = revision, state.get(AUTH)
+        tokens: tuple[Token, ...] | None
+        try:
+            tokens = () if record is None else decode(KeyValue(AUTH, record).value)
+            self.is_damaged = False
+        except Conflict:
+            tokens, self.is_damaged = _last_valid(record, before), True
+        self._tokens, self.is_locked = {each.id: each for each in tokens or ()}, tokens is None
+        self._certificates = {each.name: each for each in tokens or () if each.is_certificate}
+        for call in self.on_change:
+            call()
+
+    def presume(self, token: Token) -> None:
+        """Require ``token`` as long as the cluster has never stored a token."""
+        if not self.revision:
+            self.presumed, self._tokens = (token,), {token.id: token}
+
+    def repair(self) -> Txn:
+        """Return the transaction that replaces a damaged value by the tokens that are valid."""
+        put = Put(AUTH, msgspec.msgpack.encode(tuple(self._tokens.values())))
+        return Txn((Compare(AUTH, "mod", "=", self.revision),), (put,))
+
+    def knows(self, token: Token) -> bool:
+        """Tell whether ``token`` exists and has not changed."""
+        return self._tokens.get(token.id) == token
+
+    def find(self, text: str) -> Token | None:
+        """Return the token "ID.SECRET", None if there is no such token."""
+        if len(text) > TEXT_BYTES_MAX or not text.isascii():
+            return None
+        name, _, secret = text.partition(".")
+        token = self._tokens.get(name)
+        if token is None or not hmac.compare_digest(digest(secret), token.digest):
+            return None
+        return token
+
+    def find_certificate(self, name: str | None) -> Token | None:
+        """Return the token of the clients whose verified certificate has this name, or None."""
+        return self._certificates.get(name)
+
+
+def digest(secret: str) -> bytes:
+    """Return the hash of a secret that is stored."""
+    return hashlib.sha256(secret.encode()).digest()

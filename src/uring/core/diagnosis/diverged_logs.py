@@ -1,0 +1,50 @@
+"""Findings about nodes that have stopped serving, because their logs contradict the cluster's."""
+
+from __future__ import annotations
+
+from uring.core.diagnosis.cluster_view import (
+    Cluster,
+    ProbeResult,
+    plain,
+)
+from uring.core.diagnosis.findings import (
+    Finding,
+    Kind,
+)
+
+_TEXT = "it has stopped serving: this member or others run on an old or copied disk"
+_MANUAL = 'docs/operations/emergencies.md, "When a disk is wrong"'
+
+
+def check_divergence(cluster: Cluster) -> dict[str, Finding]:
+    """Return the finding of each node that has diverged, by the address at which it answers."""
+    return {each.address: _diverged(cluster, each) for each in cluster.results if each.has_diverged}
+
+
+def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
+    logs = [_log_of(each) for each in sorted(cluster.results, key=lambda each: each.id)]
+    advice = (
+        "compare the members above: whose disk was restored, cloned or remounted? This node may "
+        "have the only copy of acknowledged writes, so keep its data directory",
+        "if the right disk of a member still exists: stop that member, and start it with that disk",
+        f"otherwise decide which member's data to keep: see {_MANUAL}",
+    )
+    # A clone knows the address of its original as its own.
+    subject = f"node {result.id} ({plain(result.address)})"
+    reason = str(result.status.get("unavailable"))
+    return Finding(Kind.WRONG_DISK, subject, _TEXT, [reason, *logs], advice)
+
+
+def _log_of(result: ProbeResult) -> str:
+    status = result.status
+    return (
+        f"node {result.id} ({status.get('host')}:{status.get('data_dir')}): term "
+        f"{status.get('term')}, committed up to entry {status.get('commit_index')}, revision "
+        f"{status.get('revision')}{', has stopped serving' if result.has_diverged else ''}"
+    )
+
+
+def wrong_disk_without_token(result: ProbeResult, fault: str) -> Finding:
+    """Return the finding about a node whose GET /readyz shows ``fault``."""
+    advice = f"uring --token-file FILE doctor  # compare the members; see {_MANUAL}"
+    return Finding(Kind.WRONG_DISK, plain(result.address), _TEXT, [fault], [advice])

@@ -1,0 +1,177 @@
+"""Findings about the jobs of schedules and timers that crash, hang, fail or are late."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
+from uring.core.recipes.problems import ProcessProblems
+from uring.core.recipes.timer_status import GIVEN_UP
+
+_PROCESSES_MAX = 5
+_WHY_IT_ENDS = "check these processes' logs, and the kernel's (out of memory?)"
+_LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their process"
+
+
+def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+    """Yield the findings in an answer to GET /schedules.  Nodes of 0.3 tell less."""
+    for each in schedules:
+        if each["overdue"] and not (each.get("crashing") and each["running"]):
+            yield _overdue_schedule(each)
+        if not each["paused"]:
+            yield from _bad_schedule(each)
+        yield from _wrong_clocks(each)
+
+
+def _wrong_clocks(found: Mapping[str, Any]) -> Iterator[Finding]:
+    for process, seconds in found.get("clocks_ahead", {}).items():
+        yield Finding(
+            Kind.CLOCK,
+            f"worker {process}",
+            f"its clock is {seconds} s ahead of the cluster's",
+            next=[
+                "timedatectl set-ntp true  # on the worker's machine",
+                "if the nodes' clocks are wrong instead, set URING_TRUST_CLOCK=1 for the worker",
+            ],
+        )
+
+
+def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
+    name = shlex.quote(found["name"])
+    look = f"uring schedules show {name}"
+    if found["running"]:
+        reason = f"the previous run has not finished in {found['running']['process']}"
+        advice = [f"{look}  # if the job hangs, kill that process", _LIMIT]
+    elif found["processes"]:
+        reason = "its processes do not start it"
+        advice = [f"{look}  # read their logs, and check their clocks"]
+    elif found["name"].endswith(ACTIVE_BEAT):
+        reason = "no Celery beat is active, so django-celery-beat's tasks are not sent"
+        advice = [
+            "celery -A APP beat -S uring.database  # if beats are running, read their logs",
+            f"uring schedules remove {name}  # if you have switched to another scheduler",
+        ]
+    else:
+        reason = "no process runs it"
+        advice = [f"uring schedules remove {name}  # if it is unused; otherwise start a worker"]
+    text = f"a run is {found['overdue']} s late: {reason}"
+    return Finding(Kind.OVERDUE, f"schedule {found['name']!r}", text, next=advice)
+
+
+def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
+    subject, name, last = f"schedule {found['name']!r}", shlex.quote(found["name"]), found["last"]
+    look = f"uring schedules show {name}"
+    if found.get("crashing"):
+        yield Finding(
+            Kind.CRASHING_JOB,
+            subject,
+            f"its process died during {found['crashes']} attempts in a row",
+            next=[
+                f"{look}  # {_WHY_IT_ENDS}",
+                f"uring schedules pause {name}  # prevents further attempts",
+            ],
+        )
+    if last and last["error"] and not found.get("snoozed"):
+        has_timed_out = found.get("hanging") and last["error"].startswith("TimeoutError")
+        outcome = "exceeded its time limit" if has_timed_out else "failed"
+        yield Finding(
+            Kind.HANGING_JOB if has_timed_out else Kind.FAILED_RUN,
+            subject,
+            f"attempt {last['attempt']} of its last run {outcome} in {last['process']}",
+            [" ".join(last["error"].split())],
+            [look, f"uring schedules run {name}  # after fixing the cause"],
+        )
+
+
+def check_timers(sets: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
+    """Yield the findings in an answer to GET /timers."""
+    for each in sets:
+        yield from _check_set(each)
+        yield from _wrong_clocks(each)
+
+
+def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
+    def finding(kind: Kind, problem: str, text: str, *advice: str) -> Finding:
+        evidence = [
+            f"timer {each['timer']!r}: {' '.join(each['detail'].split())}"
+            for each in found["examples"][problem]
+        ]
+        return Finding(kind, f"timers {found['name']!r}", text, evidence, advice)
+
+    name = shlex.quote(found["name"])
+    look = f"uring timers list {name} --failed"
+    cancel = f"uring timers cancel {name} TIMER"
+    if found.get("paused"):
+        yield _paused_set(found)
+    if found["crashing"]:
+        text = f"the process of {_timers(found['crashing'])} has died in several attempts in a row"
+        advice = f"{look}  # {_WHY_IT_ENDS}", f"{cancel}  # prevents further attempts"
+        yield finding(Kind.CRASHING_JOB, "crashing", text, *advice)
+    if found["hanging"]:
+        text = f"the job of {_timers(found['hanging'])} has not finished in time"
+        yield finding(Kind.HANGING_JOB, "hanging", text, f"uring timers show {name} TIMER", _LIMIT)
+    if found["late"]:
+        if found["workers"] and found.get("unserved"):
+            reason = f"no worker can run the {_timers(found['unserved'])} with a concurrency key"
+            remedy = f"uring timers remove-keys {name}  # or upgrade the workers to 0.6 or later"
+        elif found["workers"]:
+            reason = f"{found['running']} running, the longest for {found['longest_run']} s"
+            remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
+        elif found["name"].endswith(DELAYED_TASKS):
+            reason = "no Celery beat sends these delayed tasks"
+            remedy = "run celery beat with -S uring or -S uring.database, and a token for timers/"
+        else:
+            reason = "no worker is running"
+            remedy = f"start the program that calls client.timers({found['name']!r}).run"
+        text = f"{_timers(found['late'])} should have started, up to {found['overdue']} s ago"
+        yield finding(Kind.OVERDUE, "late", f"{text}: {reason}", remedy)
+    if found["examples"]["failed"]:
+        text = f"the last attempt of {_timers(found['failed'])} has failed{_prospects(found)}"
+        remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
+        yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def _paused_set(found: Mapping[str, Any]) -> Finding:
+    pause = found["pause"]
+    evidence = [f"paused by {pause['by']}" if pause["by"] else ""]
+    evidence += (
+        f"the worker {process} is older than 0.6, and ignores the pause"
+        for process in pause["ignored_by"][:_PROCESSES_MAX]
+    )
+    return Finding(
+        Kind.PAUSED,
+        f"timers {found['name']!r}",
+        f"the set is paused, which holds back {_timers(found['held'])}",
+        evidence,
+        [f"uring timers resume {shlex.quote(found['name'])}"],
+    )
+
+
+def _prospects(found: Mapping[str, Any]) -> str:
+    """Nodes before 0.6 do not tell whether failed timers are retried."""
+    counts = {"retrying": found.get("retrying"), GIVEN_UP: found.get("given_up")}
+    parts = [f"{count} {status}" for status, count in counts.items() if count]
+    return f" ({', '.join(parts)})" if parts else ""
+
+
+def check_processes(processes: Iterable[ProcessProblems]) -> Iterator[Finding]:
+    """Yield one finding for each piece of work that processes report as stuck."""
+    by_subject: dict[str, list[tuple[str, str]]] = {}
+    for each in processes:
+        for report in each.reports:
+            by_subject.setdefault(report.subject, []).append((each.process, report.text))
+    for subject, reports in by_subject.items():
+        text = reports[0][1]
+        evidence = [
+            f"reported by {process}" + ("" if own == text else f": {own}")
+            for process, own in reports[:_PROCESSES_MAX]
+        ]
+        advice = "read the log of that process; the work continues once the cause is fixed"
+        yield Finding(Kind.NO_PROGRESS, subject, text, evidence, [advice])
+
+
+def _timers(count: int) -> str:
+    return "1 timer" if count == 1 else f"{count} timers"

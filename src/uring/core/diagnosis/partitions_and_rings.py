@@ -1,0 +1,234 @@
+"""Findings about partitions and vnodes that no process serves, or serves badly."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from math import ceil
+from typing import Any
+
+from uring.core.diagnosis.assignments import check_assignments
+from uring.core.diagnosis.cluster_view import ProbeResult
+from uring.core.diagnosis.findings import Finding, Kind
+from uring.core.diagnosis.jobs import check_processes, check_schedules, check_timers
+from uring.core.recipes.assignments import PARTITIONS_PREFIX
+from uring.core.recipes.partitions import COUNT_MAX, count_in
+
+STOP_SECONDS = 10.0
+"""The time after which work that should stop, but has not ended, is reported."""
+SHOWN_MAX = 10
+_WHY_IDLE = {
+    "not_begun": "has not begun them: its event loop is blocked, or it receives no updates",
+    "failing": "fails on them repeatedly: see its log for the errors",
+    "foreign_key": "has a key that it did not store itself: it was imported or copied",
+}
+
+
+def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
+    """Yield the findings about work."""
+    for result in results:
+        yield from check_schedules(result.schedules)
+        yield from check_timers(result.timers)
+        yield from check_processes(result.processes)
+        yield from check_assignments(result.assignments, result.partitions)
+        for each in result.partitions:
+            yield from _check_partitions(each)
+            yield from _check_owners(each)
+            if "balance" in each:  # nodes of older releases do not tell
+                yield from _check_crashes(each)
+                yield from _check_steering(each)
+                yield from _check_load(each)
+        for node in result.ring_nodes:
+            if node["vnodes"] and not node["alive"]:
+                yield _check_ring(node["node"], node["vnodes"])
+
+
+def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
+    name, awaited = found["name"], found["waits_for"]
+    aside = [[each["partition"]] * 2 for each in found.get("set_aside", ())]
+    withheld = _numbers([*found.get("paused", ()), *aside])  # these have findings of their own
+    count, (subject, look) = len(_numbers(found["unserved"]) - withheld), _subject(name)
+    if count:
+        if awaited:
+            reason = f"they wait for {', '.join(awaited)} to start again"
+            end_wait = shlex.join(["uring", "partitions", "end-wait", name, awaited[0]])
+            advice = f"start it again, or let other workers get them now: {end_wait}"
+        elif found["workers"] and found.get("suspects"):
+            reason = f"{as_text(found['suspects'])} may have crashed workers, and start one by one"
+            advice = "check again in a few seconds"
+        elif found["workers"] and all(each.get("state") == "drained" for each in found["workers"]):
+            reason = "all workers are drained"
+            advice = f"start a worker, or: uring partitions undrain {shlex.quote(name)} WORKER"
+        elif found["workers"]:
+            reason, advice = "their owners have just exited", "check again: they are being assigned"
+        else:
+            reason = "no worker is running"
+            call = f"partitions({name!r})"
+            if name.startswith(PARTITIONS_PREFIX):
+                call = f"assignments({name.removeprefix(PARTITIONS_PREFIX)!r}).run"
+            advice = f"start the program that calls client.{call}"
+        text = f"{count} of {found['count']} are not served: {reason}"
+        yield Finding(Kind.UNSERVED, subject, text, next=[f"{look}  # {advice}"])
+    late = [each for each in found["stopping"] if each["seconds"] >= STOP_SECONDS]
+    if late:
+        yield Finding(
+            Kind.NOT_STOPPING,
+            subject,
+            f"{len(late)} should move to another worker, but their work has not stopped",
+            [
+                f"partition {each['partition']}: {each['worker']} was told to stop"
+                f" {each['seconds']:.0f} s ago"
+                for each in late[:SHOWN_MAX]
+            ],
+            [f"{look}  # restart these workers; run(work, stop_within=20) kills stuck ones"],
+        )
+
+
+def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
+    subject, look = _subject(found["name"])
+    if idle := found.get("idle"):  # nodes of older releases do not tell
+        count = sum(count_in(each["ranges"]) for each in idle)
+        yield Finding(
+            Kind.IDLE,
+            subject,
+            f"{count} of {found['count']} have an owner that is not running them",
+            [
+                f"worker {each['worker']} owns {count_in(each['ranges'])}, and "
+                + _WHY_IDLE.get(each["reason"], each["reason"])
+                for each in idle[:SHOWN_MAX]
+            ],
+            [f"{look}  # repair or restart these workers; if one exits, others take over"],
+        )
+    if conflicts := found.get("conflicts"):
+        yield Finding(
+            Kind.SEVERAL_OWNERS,
+            subject,
+            f"{count_in(conflicts)} of {found['count']} have several owners: "
+            "their keys were changed",
+            next=[f"{look}  # they are reassigned when all of these owners have stopped"],
+        )
+
+
+def _check_crashes(found: Mapping[str, Any]) -> Iterator[Finding]:
+    (subject, look), name = _subject(found["name"]), shlex.quote(found["name"])
+    if aside := found["set_aside"][:SHOWN_MAX]:
+        numbers = [str(each["partition"]) for each in aside]
+        text = f"partition {numbers[0]} is set aside: its work crashes every worker"
+        if len(aside) > 1:
+            text = (
+                f"partitions {', '.join(numbers)} are set aside: their work crashes their workers"
+            )
+        yield Finding(
+            Kind.SET_ASIDE,
+            subject,
+            text,
+            [describe_aside(each, found["now"]) for each in aside],
+            [
+                "find the cause in the logs of the workers",
+                f"uring partitions pause {name} {' '.join(numbers)}  # prevents further retries",
+                f"uring partitions resume {name} {' '.join(numbers)}  # retries now",
+            ],
+        )
+    if crashing := [each for each in found["workers"] if each["state"] == "probation"]:
+        yield Finding(
+            Kind.CRASHING,
+            subject,
+            f"{len(crashing)} of {len(found['workers'])} workers get no partitions until they have"
+            " stayed up for a while",
+            [
+                f"{_worker(each)} was started after {each['crashes']} crashes"
+                for each in crashing[:SHOWN_MAX]
+            ],
+            [f"{look}  # find the cause in the logs of these workers"],
+        )
+
+
+def _check_steering(found: Mapping[str, Any]) -> Iterator[Finding]:
+    (subject, look), name = _subject(found["name"]), shlex.quote(found["name"])
+    if paused := found["paused"]:
+        yield Finding(
+            Kind.PAUSED,
+            subject,
+            f"{count_in(paused)} of {found['count']} are paused by an operator",
+            next=[f"uring partitions resume {name} {as_text(paused)}"],
+        )
+    draining = [each for each in found["workers"] if each["state"] == "draining"]
+    if draining and not any(each["state"] == "active" for each in found["workers"]):
+        yield Finding(
+            Kind.NOT_DRAINING,
+            subject,
+            "drained workers keep their partitions, because no other worker can take them",
+            [f"{_worker(each)} has {each['load']}" for each in draining[:SHOWN_MAX]],
+            [f"{look}  # start another worker, or: uring partitions undrain {name} WORKER"],
+        )
+    if found["old_keeper"]:
+        yield Finding(
+            Kind.OLD_KEEPER,
+            subject,
+            "a process of an older release assigns them: each has one owner, but loads are not"
+            " balanced, crashes are not contained, and pauses have no effect",
+            [f"its host and process ID: {found['old_keeper']}"],
+            ["upgrade uring for all programs that use partitions on this etcd, and restart them"],
+        )
+
+
+def _check_load(found: Mapping[str, Any]) -> Iterator[Finding]:
+    if heavy := sorted(found["too_heavy"], key=lambda each: -each["load"]):
+        name, count = shlex.quote(found["name"]), found["count"]
+        factor = min(ceil(2 * heavy[0]["fullness"]), COUNT_MAX // count)
+        resize = f"uring partitions resize {name} {count * factor}  # divides each partition"
+        yield Finding(
+            Kind.TOO_HEAVY,
+            _subject(found["name"])[0],
+            f"partition {heavy[0]['partition']} is too heavy: its load exceeds a worker's fair"
+            " share",
+            [describe_heavy(each) for each in heavy[:SHOWN_MAX]],
+            [
+                resize if factor > 1 else "",
+                "if a single key causes the load, resizing will not help: split that key's work",
+            ],
+        )
+
+
+def describe_aside(aside: Mapping[str, Any], now: float) -> str:
+    retry = "it is being retried"
+    if aside["retry_at"] is not None:
+        retry = f"it will be retried in {max(0, aside['retry_at'] - now):.0f} s"
+    return (
+        f"partition {aside['partition']} has crashed {aside['crashes']} workers in a row; {retry}"
+    )
+
+
+def describe_heavy(heavy: Mapping[str, Any]) -> str:
+    return f"partition {heavy['partition']} has {heavy['fullness']:.1f} times a worker's fair share"
+
+
+def as_text(ranges: Sequence[Sequence[int]]) -> str:
+    """Return ranges as ``0-3,5``."""
+    return ",".join(f"{a}-{b}" if a != b else str(a) for a, b in ranges)
+
+
+def _worker(worker: Mapping[str, Any]) -> str:
+    process = f" (process {worker['pid']} on {worker['host']})" if worker["host"] else ""
+    return f"worker {worker['name']}{process}"
+
+
+def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
+    return {each for first, last in ranges for each in range(first, last + 1)}
+
+
+def _subject(name: str) -> tuple[str, str]:
+    """Return the subject of the findings about partitions, and the command that shows them."""
+    return f"partitions {name!r}", f"uring partitions show {shlex.quote(name)}"
+
+
+def _check_ring(node: str, vnodes: int) -> Finding:
+    return Finding(
+        Kind.UNSERVED,
+        f"ring node {node}",
+        f"its {vnodes} vnodes are not served: the process that holds their data has exited",
+        next=[
+            "uring ring  # start it again",
+            f"uring ring abandon {shlex.quote(node)}  # only if its data is lost",
+        ],
+    )

@@ -1,0 +1,301 @@
+"""Leases: keys that are deleted when nobody renews their lease.
+
+The state contains no time.  A lease is a record of its length and of the number of its renewals in
+the log.  The leader measures the time (uring.node.maintenance.lease_expiry) and proposes the end.
+The end names this number, so that a later renewal in the log wins.  It also names the leader's
+term, because a later leader may have confirmed renewals without the log
+(uring.node.requests.lease_renewals).
+
+The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
+each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the
+last ID that was assigned or skipped, and the number of leases.
+
+A lease with the length 0 has ended, and is only there until its remaining keys are deleted.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Sequence
+from itertools import islice, repeat
+from operator import attrgetter
+
+from uring.core.keyspace.commands import (
+    GetLeases,
+    Grant,
+    KeepAlive,
+    Lease,
+    LeaseHolder,
+    LeaseHolders,
+    Refused,
+)
+from uring.core.keyspace.limits import (
+    LEASE_BYTES_SHOWN,
+    LEASE_KEYS_MAX,
+    LEASE_KEYS_SHOWN,
+    LEASE_TTL_MS_MAX,
+    LEASE_TTL_MS_MIN,
+    LEASES_MAX,
+    LEASES_SHOWN,
+)
+from uring.core.keyspace.records import SYSTEM, KeyValue
+from uring.core.keyspace.state import Readable, Transaction, read_all
+from uring.core.keyspace.work_budget import CHECKED_BYTES, Work
+
+_COUNTERS = b"n"
+_PAIR = struct.Struct(">QQ")
+_TRIPLE = struct.Struct(">QQQ")
+_ID = struct.Struct(">Q")
+ID_END = 1 << 64
+EARLIER_ID_END = 1 << 63
+LARGER_IDS_VERSION = 3
+"""From this cluster version on, the upper half of the IDs stands for etcd's negative ones."""
+UNLOGGED_RENEWALS_VERSION = 4
+"""From this cluster version on, renewals need no entry, and the end of a lease names its term."""
+RESERVED_IDS = 0xA00000
+"""Nodes skip the IDs up to this one.  A key that ends with its lease in hexadecimal is a lock, so
+with the lease 1, ``customer/1`` would be taken for one."""
+ID_STEPS = (1,) * 16 + (1000,) * 128
+"""How the search for a free ID proceeds, if clients have chosen up to 100,000 of the next ones."""
+OTHER_KEYS = "the lease has keys that this token does not have access to"
+GRANTS = 1 << 31
+"""Renewals are counted from a multiple of this number, which differs between leases with one ID."""
+
+
+def _record(lease: int) -> bytes:
+    return b"l" + _ID.pack(lease)
+
+
+def _attached(lease: int, name: bytes = b"") -> bytes:
+    return b"a" + _ID.pack(lease) + name
+
+
+def load(state: Readable, lease: int) -> Lease:
+    """Return a lease; it is not ``alive`` if there is none with this ID."""
+    record = _read(state, lease)
+    return Lease(lease, 0, False) if record is None else _to_lease(lease, record)
+
+
+def _read(state: Readable, lease: int) -> bytes | None:
+    return state.get(_record(lease)) if 0 < lease < ID_END else None
+
+
+def _to_lease(lease: int, record: bytes) -> Lease:
+    ttl_ms, renewals, _ = _TRIPLE.unpack(record)
+    return Lease(lease, ttl_ms, ttl_ms > 0, renewals, is_ending=not ttl_ms)
+
+
+def count_keys(state: Readable, lease: int) -> int:
+    """Return the number of keys that are attached to ``lease``."""
+    record = _read(state, lease)
+    count: int = 0 if record is None else _TRIPLE.unpack(record)[2]
+    return count
+
+
+def list_all(state: Readable, after: int, count: int) -> list[Lease]:
+    """Return up to ``count`` leases with IDs greater than ``after``, in ascending order."""
+    records = islice(state.iterate(b"l", _record(after) + b"\0"), count)
+    return [_to_lease(_ID.unpack(key[1:])[0], record) for key, record in records]
+
+
+def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[bytes]:
+    """Return the names of the keys that are attached to ``lease``, in ascending order."""
+    count = min(limit, count_keys(state, lease))
+    if not count:
+        return []
+    prefix = _attached(lease)
+    return [key[len(prefix) :] for key in islice(state.iterate_keys(prefix), count)]
+
+
+def is_only_key(state: Readable, lease: int, name: bytes) -> bool:
+    """Tell whether ``name`` is attached to ``lease``, and no other key is."""
+    return count_keys(state, lease) == 1 and state.get(_attached(lease, name)) is not None
+
+
+def keys_of_neighbours(
+    transaction: Transaction, ids: Sequence[int], limit: int
+) -> dict[int, list[bytes]]:
+    """Return :func:`keys_of` for the first leases with up to ``limit`` keys together.
+
+    Leases that end together were mostly granted together, so one iteration finds all their keys.
+    If the keys of many other leases lie between them, some leases are left out.
+    """
+    transaction.get_all([_record(lease) for lease in ids if 0 < lease < ID_END])
+    counts, total = dict[int, int](), 0
+    for lease in ids:
+        count = count_keys(transaction, lease)
+        if total + count > limit:
+            break
+        if count:
+            counts[lease], total = count, total + count
+    if not counts:
+        return {}
+    found: dict[int, list[bytes]] = {lease: [] for lease in counts}
+    first, end = _attached(min(counts)), _attached(max(counts), b"\xff")  # after all key spaces
+    links = transaction.iterate_keys(b"a", first, end)
+    for link in islice(links, 2 * total):
+        if (names := found.get(_ID.unpack_from(link, 1)[0])) is not None:
+            names.append(link[1 + _ID.size :])
+    return {lease: names for lease, names in found.items() if len(names) == counts[lease]}
+
+
+def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterator[KeyValue]:
+    """Yield the keys with the ``names`` that :func:`keys_of` has returned."""
+    work.keys += len(names)
+    for name, record in read_all(transaction, names):
+        if record is not None:
+            work.size += len(name) + len(record)
+            if len(record) >= CHECKED_BYTES:
+                work.check()
+            yield KeyValue(name, record)
+
+
+def holders(state: Readable, query: GetLeases) -> LeaseHolders:
+    """Return leases with the first keys of each."""
+    count = min(query.count, LEASES_SHOWN)
+    found = list_all(state, query.after, count)
+    items, size = [], 0
+    for lease in filter(attrgetter("alive"), found):
+        names = keys_of(state, lease.id, LEASE_KEYS_SHOWN)
+        kvs = tuple(KeyValue(name, state.get(name) or b"") for name in names)
+        items.append(LeaseHolder(lease, kvs, count_keys(state, lease.id)))
+        size += sum([len(item.name) + len(item.record) for item in kvs])
+        if size > LEASE_BYTES_SHOWN:
+            return LeaseHolders(tuple(items), lease.id)
+    return LeaseHolders(tuple(items), found[-1].id if len(found) == count else 0)
+
+
+# -- keys ------------------------------------------------------------------------------------------
+
+
+def refusal(state: Readable, lease: int, more: int) -> str:
+    """Return why ``more`` keys cannot be attached to ``lease``, or nothing."""
+    ttl_ms, _, count = _TRIPLE.unpack(_read(state, lease) or bytes(_TRIPLE.size))
+    if not ttl_ms:
+        return f"lease {lease} does not exist, or has expired"
+    if count + more > LEASE_KEYS_MAX:
+        return f"a lease can have at most {LEASE_KEYS_MAX} keys; use another lease"
+    return ""
+
+
+def other_keys(names: Sequence[bytes], prefixes: tuple[bytes, ...]) -> Refused | None:
+    """Return why a token with ``prefixes`` cannot end a lease with these keys, or None."""
+    if any(name[:1] == SYSTEM for name in names):
+        why = (
+            "only a token without prefixes can end this lease, because a node of the ring holds it"
+        )
+        return Refused("forbidden", why)
+    if not all(name.startswith(prefixes) for name in names):
+        return Refused("forbidden", OTHER_KEYS)
+    return None
+
+
+def attach(transaction: Transaction, lease: int, name: bytes) -> None:
+    """Attach a key, which is not attached yet, to ``lease``; see :func:`refusal`."""
+    transaction.put(_attached(lease, name), b"")
+    add_to_count(transaction, lease, 1)
+
+
+def detach(transaction: Transaction, lease: int, name: bytes) -> None:
+    """Detach a key from ``lease``."""
+    detach_all(transaction, lease, (name,))
+
+
+def detach_all(transaction: Transaction, lease: int, names: Sequence[bytes]) -> None:
+    prefix = _attached(lease)
+    transaction.put_all({prefix + name: None for name in names})
+    add_to_count(transaction, lease, -len(names))
+
+
+def add_to_count(transaction: Transaction, lease: int, change: int) -> None:
+    record = transaction.get(_record(lease))
+    if record is not None:
+        ttl_ms, renewals, keys = _TRIPLE.unpack(record)
+        transaction.put(_record(lease), _TRIPLE.pack(ttl_ms, renewals, keys + change))
+
+
+# -- life ------------------------------------------------------------------------------------------
+
+
+def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease | Refused:
+    """Create a lease by the rules of the cluster ``version``."""
+    if not LEASE_TTL_MS_MIN <= command.ttl_ms <= LEASE_TTL_MS_MAX:
+        return Refused(
+            "bad_request",
+            f"the ttl of a lease must be from {LEASE_TTL_MS_MIN} to {LEASE_TTL_MS_MAX} ms",
+        )
+    end = ID_END if version >= LARGER_IDS_VERSION else EARLIER_ID_END
+    if not 0 <= command.id < end:
+        return Refused("bad_request", f"the ID of a lease must be from 1 to {end - 1}")
+    last, count = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
+    if count >= LEASES_MAX:
+        return Refused(
+            "conflict", f"there are already {LEASES_MAX} leases, the maximum; revoke some"
+        )
+    lease, renewals = command.id, 0
+    if lease and _read(transaction, lease):
+        return Refused("conflict", f"lease {lease} already exists")
+    last += 1
+    if lease:
+        # A late Expire of an earlier lease with this ID must not end the new one.
+        renewals = last % GRANTS * GRANTS
+    else:
+        steps = repeat(1) if version == 1 else iter(ID_STEPS)
+        while _read(transaction, last):
+            step = next(steps, 0)
+            if not step:
+                transaction.put(_COUNTERS, _PAIR.pack(last, count))
+                return Refused(
+                    "overloaded", "clients have chosen the next IDs of leases; try again"
+                )
+            last += step
+        lease = last
+    transaction.put(_COUNTERS, _PAIR.pack(last, count + 1))
+    transaction.put(_record(lease), _TRIPLE.pack(command.ttl_ms, renewals, 0))
+    return Lease(lease, command.ttl_ms, True, renewals)
+
+
+def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
+    """Count a renewal; the leader then measures the whole time again."""
+    lease = load(transaction, command.lease)
+    if not lease.alive:
+        return lease
+    ttl_ms, renewals, keys = _TRIPLE.unpack(transaction.get(_record(lease.id)) or b"")
+    transaction.put(_record(lease.id), _TRIPLE.pack(ttl_ms, renewals + 1, keys))
+    return Lease(lease.id, ttl_ms, True, renewals + 1)
+
+
+def term_of_ends(term: int, cluster_version: int) -> int:
+    """Return the term that an expiry must name to take effect in an entry of ``term``, or 0.
+
+    The version is that of the state, not that of the batch: an end that was proposed before the
+    version was raised must not undo the renewals that were confirmed afterwards.
+    """
+    return term if cluster_version >= UNLOGGED_RENEWALS_VERSION else 0
+
+
+def begin_end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
+    """End ``lease`` at ``revision``, although some of its keys are not deleted yet."""
+    count = count_keys(transaction, lease.id)
+    transaction.put(_record(lease.id), _TRIPLE.pack(0, lease.renewals, count))
+    return Lease(lease.id, lease.ttl_ms, False, lease.renewals, revision, is_ending=True)
+
+
+def end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
+    """Delete ``lease``, whose keys are deleted already, at ``revision``."""
+    last, count = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
+    transaction.put(_COUNTERS, _PAIR.pack(last, max(0, count - 1)))
+    transaction.delete(_record(lease.id))
+    return Lease(lease.id, lease.ttl_ms, False, lease.renewals, revision)
+
+
+def last_id(state: Readable) -> int:
+    """Return the ID after which the next one is assigned."""
+    last: int = _PAIR.unpack(state.get(_COUNTERS) or bytes(16))[0]
+    return last
+
+
+def skip_ids(transaction: Transaction, up_to: int) -> None:
+    """Assign only IDs that are greater than ``up_to``."""
+    last, leases = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
+    transaction.put(_COUNTERS, _PAIR.pack(max(last, up_to), leases))

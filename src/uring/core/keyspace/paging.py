@@ -1,0 +1,132 @@
+"""Cursors: what the next page or the next count of a range need not compute again.
+
+Each page for etcd's clients has the number of all remaining keys, and a page at an old revision
+needs all later changes undone.  Computing both for each page would take quadratic time.  Likewise,
+metrics count the same large ranges again and again, although few of their keys have changed.
+"""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager, nullcontext
+
+from attrs import define, field, frozen
+from msgspec.structs import replace
+
+from uring.core.keyspace import history, keys
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.history import OldState, Undone
+from uring.core.keyspace.state import Readable
+
+CURSORS_MAX = 256
+CURSORS_BYTES = 32 << 20
+"""The limit for the undone changes of all cursors.  The newest cursor can have twice as much."""
+KEPT_COUNT_MIN = 1000
+"""Smaller counts are cheap, and would only displace other cursors."""
+
+
+@frozen
+class _Cursor:
+    revision: int
+    remaining: int | None
+    """The number of keys in the rest of the range at ``revision``, if they were counted."""
+    undone: Undone | None
+
+
+def is_page(query: Range) -> bool:
+    """Tell whether another query may continue after the last key of this one."""
+    is_plain = not (query.sort or query.delimiter or any(query.create) or any(query.mod))
+    return is_plain and bool(query.end) and not query.count_only
+
+
+def is_count(query: Range) -> bool:
+    return query.count_only and bool(query.end) and not query.delimiter
+
+
+@define(eq=False)
+class Cursors:
+    """The cursors of one cluster's state, for any thread.  Without them, the answers are equal."""
+
+    _lock: AbstractContextManager[object] = field(factory=nullcontext)
+    """Is needed if several threads read."""
+    _cursors: dict[tuple[bytes, bytes, int], _Cursor] = field(factory=dict, init=False)
+    """By the rest of the range and the revision; the oldest one first."""
+
+    def read(self, state: Readable, query: Range, present: int) -> RangeResult:
+        """Return a page at a revision that can be read; ``present`` is that of ``state``."""
+        revision = query.revision or present
+        cursor = self._find(query, revision)
+        source, undone = state, None
+        if revision < present:
+            known = cursor.undone if cursor and cursor.revision == revision else None
+            undone = history.undo(state, query, known)
+            source = OldState(state, undone)
+        count = _count(state, query, revision, cursor) if query.count_all else None
+        if count is None:
+            page = keys.read(source, query, revision)
+        else:
+            page = replace(
+                keys.read(source, replace(query, count_all=False), revision), count=count
+            )
+        if page.more and (query.count_all or undone):
+            remaining = page.count - len(page.items) if query.count_all else None
+            rest = page.items[-1].name + b"\0", query.end, revision
+            self._keep(rest, _Cursor(revision, remaining, undone))
+        return page
+
+    def count(self, state: Readable, query: Range, present: int) -> RangeResult:
+        """Count the keys of a range, visiting only those that its last count has not covered."""
+        with self._lock:
+            ends = [end for start, end, _ in self._cursors if start == query.key < end <= query.end]
+        covered = replace(query, end=max(ends, default=query.key))
+        known = _count(state, covered, present, self._find(covered, present))
+        rest = query if known is None else replace(query, key=covered.end)
+        count = (known or 0) + keys.read(state, rest, present).count
+        if count >= KEPT_COUNT_MIN:
+            self._keep((query.key, query.end, present), _Cursor(present, count, None))
+        return RangeResult(present, (), count)
+
+    def _find(self, query: Range, revision: int) -> _Cursor | None:
+        """Return the newest cursor at the beginning of a range that is not after ``revision``."""
+        with self._lock:
+            found = [
+                cursor
+                for (start, end, _), cursor in self._cursors.items()
+                if start == query.key and end == query.end and cursor.revision <= revision
+            ]
+        return max(found, key=lambda cursor: cursor.revision, default=None)
+
+    def _keep(self, rest: tuple[bytes, bytes, int], cursor: _Cursor) -> None:
+        if _size_of(cursor) > 2 * CURSORS_BYTES:
+            cursor = _Cursor(cursor.revision, cursor.remaining, None)
+        with self._lock:
+            cursors = self._cursors
+            cursors.pop(rest, None)
+            size = _size_of(cursor) + sum(map(_size_of, cursors.values()))
+            while cursors and (size > CURSORS_BYTES or len(cursors) >= CURSORS_MAX):
+                size -= _size_of(cursors.pop(next(iter(cursors))))
+            cursors[rest] = cursor
+
+    def clear(self) -> None:
+        with self._lock:
+            self._cursors.clear()
+
+
+def _size_of(cursor: _Cursor) -> int:
+    return 0 if cursor.undone is None else cursor.undone.size
+
+
+def _count(state: Readable, query: Range, revision: int, cursor: _Cursor | None) -> int | None:
+    """Return the number of keys in a range; None if it is faster or necessary to count them."""
+    if cursor is None or cursor.remaining is None:
+        return None
+    count = cursor.remaining
+    if cursor.revision == revision:
+        return count
+    if cursor.revision < history.oldest(state) or revision - cursor.revision > count:
+        return None
+    for change in history.changes_after(state, cursor.revision):
+        if change.revision > revision:
+            break
+        if query.key <= change.name < query.end:
+            count += bool(change.new) - bool(change.old)
+    return count

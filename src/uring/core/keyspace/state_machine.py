@@ -1,0 +1,463 @@
+"""The replicated state machine: it applies the entries of the log, and answers queries.
+
+The state contains nothing but keys, leases, and what is needed to apply each command once.  Locks,
+rings and tokens are ordinary keys; other packages compute their values and store them by
+transactions.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+from sys import maxsize
+from typing import Any
+
+from attrs import field, frozen
+from msgspec import Struct
+
+from uring.core.keyspace import (
+    batch_deduplication,
+    history,
+    idempotency,
+    keys,
+    leases,
+    queries,
+    txn,
+    version_1,
+)
+from uring.core.keyspace.changes import Change, Event
+from uring.core.keyspace.commands import (
+    Command,
+    Compact,
+    CompactResult,
+    DeleteRange,
+    Expire,
+    ExpireInTerm,
+    Grant,
+    GrantUnused,
+    KeepAlive,
+    Lease,
+    Once,
+    Put,
+    PutResult,
+    Query,
+    RaiseCounters,
+    RangeResult,
+    Refused,
+    Result,
+    Revoke,
+    RevokeWithin,
+    Stamped,
+    Step,
+    Txn,
+)
+from uring.core.keyspace.entry_encoding import Proposal, ProposalError, decode
+from uring.core.keyspace.history import Record
+from uring.core.keyspace.keys import Batch
+from uring.core.keyspace.limits import (
+    DELETED_BYTES_MAX,
+    EARLIER_VALUE_BYTES_MAX,
+    ENTRY_BYTES,
+    ENTRY_KEYS,
+    KEY_BYTES_MAX,
+    LEASE_PART_BYTES,
+)
+from uring.core.keyspace.records import CLIENT, LEASED, SYSTEM, KeyValue, lease_of, new_record
+from uring.core.keyspace.state import Readable, Transaction, read_all
+from uring.core.keyspace.successor_revision import REVISION_MAX
+from uring.core.keyspace.work_budget import OverBudget, Work
+
+RULES = 4
+"""The last cluster version that has changed what entries do."""
+
+_CLIENT = CLIENT[0]
+_RAISED = SYSTEM + b"raised"
+_PAIR = struct.Struct(">II")
+
+
+class Applied(Struct, frozen=True):
+    """The outcome of one entry of the log.
+
+    ``results`` is None if the batch had been applied before.  If the tokens have changed, only the
+    results up to this change are there, because the other commands were refused.  ``proposer`` is 0
+    if the entry contains no batch.
+    """
+
+    proposer: int
+    incarnation: int
+    sequence: int
+    results: list[Result] | None
+    events: list[Event] = []
+    leases: list[Lease] = []
+    """Leases that were granted, renewed or ended, as they are now."""
+    auth_changed: bool = False
+    records: list[Record] = []
+    """The changes as they were added to the history."""
+    floor: int = 0
+    """The oldest revision that can be read, if the entry has changed it."""
+    is_postponed: bool = False
+    """Whether the commands without a result must be proposed again, because this entry or an
+    earlier one of the same proposer has used up its budget, or an earlier one is missing."""
+    has_omitted: bool = False
+    """Whether results lack values, which :func:`uring.core.keyspace.omitted_values.complete` reads."""
+
+
+@frozen
+class StateMachine:
+    """Applies commands to a transaction of the state, and has no state itself."""
+
+    work: Work = field(factory=Work, kw_only=True, eq=False)
+    """All work so far, by which a node divides its time, and shows that it makes progress."""
+
+    def apply(self, transaction: Transaction, index: int, data: bytes, term: int = 0) -> Applied:
+        """Apply the entry at ``index``.  No content of ``data`` causes an exception.
+
+        ``term`` is the result of :func:`uring.core.keyspace.leases.term_of_ends` for this entry.
+        """
+        try:
+            batch = decode(data)
+        except ProposalError:
+            return Applied(0, 0, index, None)
+        identity = (batch.proposer, batch.incarnation, batch.sequence)
+        if not 0 < min(identity) <= max(identity) < 1 << 63:
+            return Applied(0, 0, index, None)
+        if not batch_deduplication.is_first_time(transaction, *identity, batch.floor):
+            return Applied(*identity, None)
+        if batch.tokens != keys.auth_revision(transaction):
+            return Applied(*identity, [])
+        if _must_wait(transaction, batch):
+            batch_deduplication.postpone(transaction, *identity)
+            return Applied(*identity, [], is_postponed=True)
+        before, size = history.present(transaction)
+        outcome = Batch(before, batch.version, self.work, term)
+        results = _apply_all(transaction, batch.commands, outcome)
+        is_postponed = len(results) < len(batch.commands) and not outcome.auth_changed
+        if is_postponed:
+            batch_deduplication.postpone(transaction, *identity)
+        records: list[Record] = []
+        if outcome.revision != before:
+            records = history.append(transaction, outcome.revision, size, outcome.events)
+        return Applied(
+            *identity,
+            results,
+            outcome.events,
+            outcome.leases,
+            outcome.auth_changed,
+            records,
+            outcome.floor,
+            is_postponed,
+            outcome.has_omitted,
+        )
+
+    def excess(self, transaction: Transaction, command: Txn) -> Refused | None:
+        """Return the refusal if ``command`` would exceed its budget in the present state.
+
+        The command may be carried out, so ``transaction`` must not be committed.
+        """
+        try:
+            txn.attempt(transaction, command, Batch(self.revision(transaction), RULES, self.work))
+        except OverBudget as excess:
+            return txn.refusal(excess)
+        return None
+
+    def get_keys(self, transaction: Transaction, names: Sequence[bytes]) -> list[RangeResult]:
+        """Return the answer to ``Range(name)`` for each name, faster than :meth:`query`."""
+        revision = self.revision(transaction)
+        return [
+            RangeResult(revision, (KeyValue(name, record),), 1)
+            if record
+            else RangeResult(revision, (), 0)
+            for name, record in read_all(transaction, names)
+        ]
+
+    def query(self, state: Readable, query: Query) -> Any:
+        """Answer ``query`` from ``state``; see the queries for the types of their answers.
+
+        Old revisions must be read in a thread.  If they do not exist, the answer is Refused.
+        """
+        return queries.answer(state, (query,))[0]
+
+    def revision(self, state: Readable) -> int:
+        """Return the revision of the last change; that of an empty state is 1."""
+        return history.present(state)[0]
+
+    def raise_counters(self, transaction: Transaction, by: int) -> None:
+        """Skip the revisions and lease IDs that an old cluster may have assigned.
+
+        ETags, fencing tokens and leases of the old cluster then match nothing new, and its watches
+        continue with a snapshot.
+        """
+        history.skip_revisions(transaction, by)
+        leases.skip_ids(transaction, self.revision(transaction))
+
+    def digest(self, state: Readable) -> bytes:
+        """Return a hash of the whole state.  It is equal on all replicas at the same index."""
+        digest = hashlib.blake2b(digest_size=16)
+        (compacted, end), local = history.snapshot_part(state)
+        for key, value in state.iterate(b""):
+            if not (compacted <= key < end or key in local):
+                digest.update(_PAIR.pack(len(key), len(value)) + key + value)
+        return digest.digest()
+
+
+def _must_wait(transaction: Transaction, batch: Proposal) -> bool:
+    """Tell whether earlier commands of the same proposer may still be applied."""
+    proposer = batch.proposer, batch.incarnation
+    if batch.version > 1 and batch_deduplication.follows_postponed(
+        transaction, *proposer, batch.floor
+    ):
+        return True
+    is_ordered = batch.version >= batch_deduplication.IN_ORDER_VERSION
+    return is_ordered and batch_deduplication.has_overtaken(transaction, *proposer, batch.sequence)
+
+
+def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:
+    """Apply commands until the budget of the entry is used up, but at least one.
+
+    Also stop after a change of the tokens: the rest were checked against the old ones.
+    """
+    work, results = batch.work, list[Result]()
+    keys_end, size_end = work.keys + ENTRY_KEYS, work.size + ENTRY_BYTES
+    if batch.version == 1:
+        keys_end = size_end = maxsize
+    for apply_together, run in groupby(commands, _fast_path):
+        group = list(run)
+        if work.keys >= keys_end or work.size >= size_end:
+            return results
+        found = apply_together(transaction, group, batch, size_end) if apply_together else []
+        results += found
+        for each in group[len(found) :]:
+            if work.keys >= keys_end or work.size >= size_end:
+                return results
+            seen = len(batch.events)
+            work.parts += 1
+            work.alone += 1
+            results.append(_apply(transaction, each, batch))
+            keys.note_tokens(transaction, batch, seen)
+            if batch.auth_changed:
+                return results
+        batch.ending.clear()
+    return results
+
+
+def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
+    """Return the function that applies several commands of this kind together, if there is one."""
+    if type(command) is Revoke or isinstance(command, Expire):
+        return _prepare_endings
+    if type(command) is Stamped or type(command) is Once:
+        return _put_all_once if _is_plain_put(command.command) else None
+    return _put_all if _is_plain_put(command) else None
+
+
+def _prepare_endings(
+    transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
+) -> list[Any]:
+    """Read the keys of leases that end one after the other, which is slow for each on its own.
+
+    The end of a lease does not change the keys of another one.  No command is applied here.
+    """
+    if batch.version > 1 and len(commands) > 1:
+        ids = [each.lease for each in commands]
+        batch.ending = leases.keys_of_neighbours(transaction, ids, ENTRY_KEYS)
+        transaction.get_all([name for names in batch.ending.values() for name in names])
+    return []
+
+
+def _put_all_once(
+    transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
+) -> list[Any]:
+    """Apply plain puts with idempotency keys, as the clients send them, unless one is repeated."""
+    names = idempotency.new_names(transaction, commands) if batch.version > 1 else []
+    if not names:
+        return []
+    results: list[Any] = _put_all(transaction, [each.command for each in commands], batch, size_end)
+    idempotency.keep_all(transaction, names, commands, results, batch)
+    return results
+
+
+def _is_plain_put(command: Command) -> bool:
+    """Tell whether ``command`` puts a client's key without a lease, and is valid in any version."""
+    return (
+        type(command) is Put
+        and not command.lease
+        and command.value is not None
+        and len(command.value) <= EARLIER_VALUE_BYTES_MAX
+        and 0 < len(command.key) - 1 <= KEY_BYTES_MAX
+        and command.key[0] == _CLIENT
+    )
+
+
+def _put_all(
+    transaction: Transaction, puts: list[Any], batch: Batch, size_end: int = maxsize
+) -> list[Result]:
+    """Apply plain puts, the most frequent commands, as :func:`_apply` does, with fewer calls.
+
+    Stop when the size of the work has reached ``size_end``.
+    """
+    records = transaction.get_all([put.key for put in puts])
+    results: list[Result] = []
+    stored: dict[bytes, bytes] = {}
+    size = batch.work.size
+    for put in puts:
+        name = put.key
+        old = records[name] if name in records else transaction.get(name)
+        if old:
+            size += len(name) + len(old)
+            if old[0] >= LEASED:
+                leases.detach(transaction, lease_of(old), name)
+        batch.revision = revision = batch.revision + 1
+        records[name] = stored[name] = record = new_record(old, revision, put.value)
+        batch.events.append(Change(revision, name, record, old or b""))
+        results.append(PutResult(revision, KeyValue(name, old) if old else None))
+        if size >= size_end:
+            break
+    transaction.put_all(stored)
+    batch.work.size = size
+    batch.work.parts += len(results)
+    return results
+
+
+def _apply(transaction: Transaction, command: Command, batch: Batch) -> Result:
+    return _COMMANDS[type(command)](transaction, command, batch)
+
+
+def _change(
+    transaction: Transaction, command: Put | DeleteRange | Txn, batch: Batch, is_kept: bool = False
+) -> Result:
+    """Apply a transaction, or a single operation as a transaction."""
+    whole = command if isinstance(command, Txn) else Txn((), (command,))
+    batch.compared = whole.compares[0].key if whole.compares else b""
+    if batch.version == 1:
+        result = version_1.apply(transaction, whole, batch, is_kept)
+    else:
+        result = txn.apply(transaction, whole, batch)
+    return result if whole is command or isinstance(result, Refused) else result.results[0]
+
+
+def _once(transaction: Transaction, command: Once, batch: Batch) -> Result:
+    def run() -> Result:
+        if _is_plain_put(command.command):
+            return _put_all(transaction, [command.command], batch)[0]
+        if isinstance(command.command, Grant | Revoke):
+            return _apply(transaction, command.command, batch)
+        return _change(transaction, command.command, batch, is_kept=True)
+
+    return idempotency.apply(transaction, command, batch, run)
+
+
+def _renew(transaction: Transaction, command: Grant | KeepAlive, batch: Batch) -> Result:
+    """Grant or renew a lease, and note it for the leader's clock."""
+    if isinstance(command, Grant):
+        result = leases.grant(transaction, command, batch.version)
+    else:
+        result = leases.keep_alive(transaction, command)
+    if isinstance(result, Lease) and result.alive:
+        batch.leases.append(result)
+    return result
+
+
+def _grant_unused(transaction: Transaction, command: GrantUnused, batch: Batch) -> Result:
+    if not leases.load(transaction, command.id).alive:
+        if idempotency.has_ended(transaction, command.id):
+            return Lease(command.id, 0, False)
+        if command.stamp and not idempotency.is_valid(transaction, command.stamp):
+            return idempotency.STAMP_EXPIRED
+    return _renew(transaction, command, batch)
+
+
+def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch) -> Result:
+    """Delete a lease and its keys, unless it may have been renewed since a leader measured it."""
+    lease = leases.load(transaction, command.lease)
+    is_outdated = isinstance(command, Expire) and _is_outdated(command, lease, batch)
+    is_remembered = batch.version >= idempotency.STAMPS_VERSION
+    if not lease.is_ending and (not lease.alive or is_outdated):
+        if is_remembered and not lease.alive:  # the revocation may have overtaken the grant
+            idempotency.note_end(transaction, lease.id)
+        return lease
+    if type(command) is RevokeWithin:
+        names = leases.keys_of(transaction, lease.id)
+        batch.work.keys += len(names)
+        if refusal := leases.other_keys(names, command.prefixes):
+            return refusal
+    if is_remembered:
+        idempotency.note_end(transaction, lease.id)
+    if batch.version == 1:
+        ended = version_1.end_lease(transaction, lease, batch)
+    else:
+        ended = _end_in_parts(transaction, lease, batch)
+    batch.leases.append(ended)
+    return ended
+
+
+def _is_outdated(command: Expire, lease: Lease, batch: Batch) -> bool:
+    term = command.term if isinstance(command, ExpireInTerm) else 0
+    return command.renewals != lease.renewals or term != batch.term
+
+
+def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
+    """Delete a lease with its keys if they fit into one revision, otherwise some of the keys."""
+    size_max = LEASE_PART_BYTES if lease.is_ending else DELETED_BYTES_MAX
+    read_before = batch.ending.pop(lease.id, None)
+    if batch.compared and leases.is_only_key(transaction, lease.id, batch.compared):
+        names = [batch.compared]  # an iteration would take half of the time of an Unlock
+    else:
+        batch.work.check(leases.count_keys(transaction, lease.id))
+        names = read_before or leases.keys_of(transaction, lease.id)
+    items, is_all = _first_keys(leases.attached(transaction, names, batch.work), size_max)
+    if not is_all:
+        items, _ = _first_keys(iter(items), LEASE_PART_BYTES)
+    batch.revision = keys.delete_all(transaction, items, batch).revision
+    return (leases.end if is_all else leases.begin_end)(transaction, lease, batch.revision)
+
+
+def _first_keys(items: Iterator[KeyValue], size_max: int) -> tuple[list[KeyValue], bool]:
+    """Return keys with up to ``size_max`` bytes, but at least one, and whether these are all."""
+    found: list[KeyValue] = []
+    for item in items:
+        size_max -= len(item.name) + len(item.record)
+        if found and size_max < 0:
+            return found, False
+        found.append(item)
+    return found, True
+
+
+def _compact(transaction: Transaction, command: Compact, batch: Batch) -> CompactResult | Refused:
+    result = history.compact(transaction, command, batch.revision)
+    if isinstance(result, CompactResult):
+        batch.floor = result.revision
+    return result
+
+
+def _raise_counters(transaction: Transaction, command: RaiseCounters, batch: Batch) -> Result:
+    """Skip revisions and lease IDs; the result has the revision afterwards."""
+    if max(command.revision, command.lease) > REVISION_MAX:
+        return Refused("bad_request", f"the revision can be raised to at most {REVISION_MAX}")
+    leases.skip_ids(transaction, command.lease)
+    if command.revision > batch.revision:
+        # The history and the watches learn of a revision only by a change.
+        batch.revision = command.revision - 1
+        keys.put(transaction, Put(_RAISED, b""), batch)
+        batch.revision += 1
+        _compact(transaction, Compact(batch.revision), batch)  # watches cannot read across a gap
+    return PutResult(batch.revision, None)
+
+
+_COMMANDS: dict[type, Callable[[Transaction, Any, Batch], Result]] = {
+    Put: _change,
+    DeleteRange: _change,
+    Txn: _change,
+    Once: _once,
+    Stamped: _once,
+    Step: _once,
+    Grant: _renew,
+    GrantUnused: _grant_unused,
+    KeepAlive: _renew,
+    Revoke: _end_lease,
+    RevokeWithin: _end_lease,
+    Expire: _end_lease,
+    ExpireInTerm: _end_lease,
+    Compact: _compact,
+    RaiseCounters: _raise_counters,
+}

@@ -1,0 +1,204 @@
+"""Transactions: compare, then change or read several keys at one revision, as etcd does.
+
+A transaction is carried out while its work is counted.  If it exceeds a limit, its changes are
+undone before anybody has seen them.  Checking it first would read everything twice.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from attrs import define, field
+
+from uring.core.keyspace import comparisons, keys, leases, small_txn, txn_validation
+from uring.core.keyspace.changes import FailedTxn
+from uring.core.keyspace.commands import (
+    CAS,
+    KEEP_LEASE,
+    DeleteRange,
+    DeleteResult,
+    OpResult,
+    Put,
+    PutResult,
+    Range,
+    RangeResult,
+    Refused,
+    Txn,
+    TxnResult,
+)
+from uring.core.keyspace.keys import Batch
+from uring.core.keyspace.limits import (
+    DELETED_BYTES_MAX,
+    DELETED_KEYS_MAX,
+    RANGE_BYTES_MAX,
+    TXN_CHANGES_MAX,
+    TXN_KEYS_MAX,
+    TXN_PARTS_MAX,
+)
+from uring.core.keyspace.omitted_values import Omitter
+from uring.core.keyspace.records import KeyValue
+from uring.core.keyspace.state import Transaction
+from uring.core.keyspace.work_budget import Budget, Metered, OverBudget
+
+NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
+PREFETCHED_OPERATIONS = 16
+"""The old values of a longer list are read together first, which the store does faster."""
+PREFETCHED_COMPARISONS = 64
+"""The same for comparisons, most of whose keys are usually in the cache."""
+
+
+class Conflict(Exception):
+    """The state does not allow a transaction."""
+
+
+class TooManyChanges(OverBudget):
+    """A transaction deletes or replaces too much."""
+
+
+def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
+    """Apply ``command`` as a whole, or refuse it."""
+    before = len(batch.events)
+    if (result := small_txn.apply(transaction, command, batch)) is not None:
+        return finish(command, result, batch, before)
+    try:
+        return attempt(transaction, command, batch)
+    except OverBudget as excess:
+        return refusal(excess)
+
+
+def refusal(excess: OverBudget) -> Refused:
+    # Programs know the code "conflict" for the limits of changes.
+    return Refused("conflict" if isinstance(excess, TooManyChanges) else "too_large", str(excess))
+
+
+def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
+    """Do the same as :func:`apply`, but raise OverBudget instead of refusing for that reason."""
+    parts = txn_validation.count_parts(command)
+    batch.work.parts += parts
+    if parts > TXN_PARTS_MAX:
+        raise OverBudget(txn_validation.TOO_MANY_PARTS)
+    batch.work.check()
+    wrong = txn_validation.problem(command, batch.version)
+    if wrong:
+        return Refused("bad_request", wrong)
+    budget = Budget(TXN_KEYS_MAX, RANGE_BYTES_MAX)
+    state = Metered(transaction, budget, batch.work, charges_values=True)
+    run, before = Run(transaction, state, batch, command.label), len(batch.events)
+    if len(command.compares) > PREFETCHED_COMPARISONS:
+        transaction.get_all([each.key for each in command.compares if not each.end])
+    try:
+        result = run.operations(command, iter(comparisons.outcomes(state, command)))
+        run.check_leases()
+    except Conflict as conflict:
+        keys.undo(transaction, batch, before)
+        return Refused("conflict", str(conflict))
+    except OverBudget:
+        keys.undo(transaction, batch, before)
+        raise
+    return finish(command, result, batch, before)
+
+
+def finish(command: Txn, result: TxnResult, batch: Batch, before: int) -> TxnResult:
+    """End a transaction that has begun when ``batch`` had ``before`` events."""
+    if len(batch.events) > before:
+        batch.revision += 1
+    elif command.label == CAS:
+        batch.events.append(FailedTxn(batch.revision, command, result))
+    return result
+
+
+@define(eq=False)
+class Run:
+    """Carries out the operations of one transaction.  Raises Conflict and OverBudget."""
+
+    transaction: Transaction
+    state: Metered
+    """The same transaction, for reading."""
+    batch: Batch
+    label: str
+    _omitter: Omitter | None = field(default=None, init=False)
+    _changes: int = field(default=0, init=False)
+    _deleted: int = field(default=0, init=False)
+    _replaced: int = field(default=0, init=False)
+    """The size of the old keys and values, which the history stores in one record."""
+    _leases: dict[int, None] = field(factory=dict, init=False)
+    """The leases that may have got more keys."""
+
+    def operations(self, txn: Txn, outcomes: Iterator[bool]) -> TxnResult:
+        batch = self.batch
+        succeeded, before = next(outcomes), len(batch.events)
+        results: list[OpResult] = []
+        ops = txn.then if succeeded else txn.otherwise
+        if len(ops) > PREFETCHED_OPERATIONS:
+            self.transaction.get_all([op.key for op in ops if type(op) is Put])
+        for op in ops:
+            if type(op) is Put:
+                results.append(self.put(op))
+            elif type(op) is DeleteRange:
+                results.append(self.delete(op))
+            elif type(op) is Range:
+                results.append(self.read(op, batch.revision + (len(batch.events) > before)))
+            elif type(op) is Txn:
+                results.append(self.operations(op, outcomes))
+        return TxnResult(batch.revision + (len(batch.events) > before), succeeded, tuple(results))
+
+    def read(self, op: Range, revision: int) -> RangeResult:
+        if not op.end:
+            return keys.read(self.state, op, revision)
+        omitter = self._omitter = self._omitter or Omitter(self.batch.revision)
+        result = keys.read(self.state, op, revision, keep=omitter)
+        self.batch.has_omitted |= omitter.has_omitted
+        return result
+
+    def put(self, op: Put) -> PutResult:
+        self._count_change()
+        old = self.transaction.get(op.key)
+        if old is not None:
+            size = len(op.key) + len(old)
+            self.batch.work.size += size
+            self._count_replaced(size)
+            self.batch.work.check()
+        elif op.value is None or op.lease == KEEP_LEASE:
+            raise Conflict(NOTHING_TO_KEEP)
+        if op.lease and op.lease != KEEP_LEASE and op.lease not in self._leases:
+            self._leases[op.lease] = None
+            self._check_lease(op.lease)
+        return keys.put(self.transaction, op, self.batch, self.label)
+
+    def delete(self, op: DeleteRange) -> DeleteResult:
+        self._count_change()
+        found = []
+        for name, record in keys.iterate(self.state, op.key, op.end):
+            self._deleted += 1
+            if self._deleted > DELETED_KEYS_MAX:
+                raise TooManyChanges(
+                    f"this deletes more than {DELETED_KEYS_MAX} keys; delete them in parts"
+                )
+            self._count_replaced(len(name) + len(record))
+            found.append(KeyValue(name, record))
+        return keys.delete_all(self.transaction, found, self.batch, self.label)
+
+    def _count_change(self) -> None:
+        self._changes += 1
+        if self._changes > TXN_CHANGES_MAX:
+            raise OverBudget(
+                f"this has more than {TXN_CHANGES_MAX} puts and deletes; do it in parts"
+            )
+
+    def _count_replaced(self, size: int) -> None:
+        self.state.exempt(size)
+        self._replaced += size
+        if self._replaced > DELETED_BYTES_MAX:
+            raise TooManyChanges(
+                f"this replaces more than {DELETED_BYTES_MAX >> 20} MiB; do it in parts"
+            )
+
+    def check_leases(self) -> None:
+        """Check the number of keys of each lease afterwards, so that only added keys count."""
+        for lease in self._leases:
+            self._check_lease(lease)
+
+    def _check_lease(self, lease: int) -> None:
+        wrong = leases.refusal(self.transaction, lease, 0)
+        if wrong:
+            raise Conflict(wrong)

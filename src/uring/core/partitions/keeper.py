@@ -1,0 +1,285 @@
+"""The keeper assigns partitions to workers that join, and reassigns those of workers that end.
+
+Every node has a keeper, but only that of the leader acts.  It watches the keys of all partitions.
+After a change, it reads all keys of the same name, and commits the transaction that :func:`assign`
+computes from them.  The transaction has no effect if another keeper was faster.
+Reports of loads are not urgent: they wait for the next round of balancing.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from math import inf
+from typing import Any
+
+from attrs import define, field
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read, write
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import ASSIGNMENT, Range
+from uring.core.keyspace.keys import after
+from uring.core.partitions.model import (
+    PREFIX,
+    Partitions,
+    is_report,
+    load,
+    name_of,
+    partitions_range,
+)
+from uring.core.partitions.ownership_changes import Assignment, assign
+from uring.core.partitions.views import gauges
+from uring.core.watch import Notification, Subscription, Watch
+from uring.errors import Unavailable, UringError
+
+SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0
+"""New workers get their first partitions together: when none has joined for SETTLE_SECONDS, or when
+the first of them has waited for SETTLE_SECONDS_MAX."""
+TICK_SECONDS = 0.1
+RETRY_SECONDS = 1.0
+COUNT_SECONDS = 1.0
+"""The time from an assignment to the update of the metrics."""
+ROUND_SECONDS = 5.0
+"""The shortest time between two rounds of balancing by load."""
+LARGE_KEYS = 500
+"""The number of keys above which an assignment is computed in a thread."""
+
+
+@define
+class _Rounds:
+    """The rounds of balancing of the partitions with one name."""
+
+    next_at: float
+    is_needed: bool = True
+    """Whether anything has changed since the last round."""
+
+    def begin(self, now: float) -> bool:
+        """Return whether it is time for a round, and if so, begin it."""
+        if now < self.next_at:
+            return False
+        self.next_at, self.is_needed = now + ROUND_SECONDS, False
+        return True
+
+
+@define(eq=False)
+class Keeper:
+    _engine: Engine
+    _clock: Any
+    _is_leader: Callable[[], bool]
+    _wall_time: Callable[[], float] = time.time
+    _log: Logger = field(factory=lambda: Logger(namespace="uring.keeper"))
+    _subscription: Subscription | None = field(default=None, init=False)
+    """The watch of all partitions; None while this node does not lead."""
+    _changed: dict[str, None] = field(factory=dict, init=False)
+    """The names whose owners must be computed again."""
+    _later: dict[str, float] = field(factory=dict, init=False)
+    """The names whose owners must be computed again later, and when."""
+    _settled: dict[str, frozenset[int]] = field(factory=dict, init=False)
+    """For each name, the workers that can get partitions."""
+    _joining: dict[str, tuple[int, float, float]] = field(factory=dict, init=False)
+    """For each name, the number of waiting workers, and when the first and the last joined."""
+    _rounds: dict[str, _Rounds] = field(factory=dict, init=False)
+    """The names that are balanced by load."""
+    _is_working: bool = field(default=False, init=False)
+    _tick_call: IDelayedCall | None = field(default=None, init=False)
+
+    def start(self) -> None:
+        self._tick()
+
+    def stop(self) -> None:
+        if self._tick_call is not None and self._tick_call.active():
+            self._tick_call.cancel()
+        self._unfollow()
+
+    def _tick(self) -> None:
+        self._tick_call = self._clock.callLater(TICK_SECONDS, self._tick)
+        if not self._is_leader():
+            self._unfollow()
+        elif self._subscription is None:
+            self._follow()
+        now = self._clock.seconds()
+        for name in [name for name, due in self._later.items() if due <= now]:
+            del self._later[name]
+            self._changed[name] = None
+        self._work()
+
+    def _follow(self) -> None:
+        """Watch the partitions as the new leader, and check all of them once."""
+        try:
+            self._subscription = self._engine.watch(Watch(prefix=PREFIX), self)
+        except Unavailable:
+            return
+        Deferred.fromCoroutine(self._find_all()).addErrback(self._failed)
+
+    def _unfollow(self) -> None:
+        subscription, self._subscription = self._subscription, None
+        if subscription is not None:
+            subscription.close()
+        self._changed.clear()
+        self._later.clear()
+        for each in self._by_name():
+            each.clear()
+
+    def _by_name(self) -> tuple[dict[str, Any], ...]:
+        """Return everything that is known about existing partitions."""
+        measured = self._engine.measures.partitions, self._engine.measures.partition_details
+        return self._settled, self._joining, self._rounds, *measured
+
+    def _forget(self, name: str) -> None:
+        """Remove all traces of deleted partitions, also the counters, which outlast a term."""
+        measures = self._engine.measures
+        for each in (*self._by_name(), measures.partition_crashes):
+            each.pop(name, None)
+        for labels in [labels for labels in measures.partition_moves if labels[0] == name]:
+            del measures.partition_moves[labels]
+
+    async def _find_all(self) -> None:
+        level = Range(PREFIX, after(PREFIX), delimiter=b"/", prefix=len(PREFIX))
+        (found,) = await read(self._engine, level, stale=True)
+        self._changed.update((name_of(folder), None) for folder in found.folders)
+        self._work()
+
+    def _failed(self, failure: Any) -> None:
+        if not failure.check(UringError):
+            self._log.failure("the partitions could not be read", failure=failure)
+        self._unfollow()  # the next tick begins again
+
+    # -- assignments -----------------------------------------------------------------------------
+
+    def _work(self) -> None:
+        if self._changed and not self._is_working:
+            self._is_working = True
+            Deferred.fromCoroutine(self._assign_all())
+
+    async def _assign_all(self) -> None:
+        while self._changed:
+            name = next(iter(self._changed))
+            del self._changed[name]
+            try:
+                await self._assign(name)
+            except UringError as error:
+                self._log.debug("will retry assigning {name}: {error}", name=name, error=error)
+                self._later[name] = 0.0
+            except Exception:
+                self._log.failure("the partitions {name} cannot be assigned", name=name)
+                self._later[name] = self._clock.seconds() + RETRY_SECONDS
+        self._is_working = False
+
+    async def _assign(self, name: str) -> None:
+        """Commit the next change of the owners, if there is one."""
+        self._later.pop(name, None)  # this check replaces it
+        is_round = name in self._rounds and self._rounds[name].begin(self._clock.seconds())
+        (keys,) = await read(self._engine, partitions_range(name), stale=True)
+        if keys.more:  # the missing workers would be taken for dead
+            self._log.warn(
+                "the partitions {name} are not assigned, because the keys below partitions/{name}/"
+                " are too large; move other data away from there",
+                name=name,
+            )
+            return
+        is_large = len(keys.items) > LARGE_KEYS
+        found = await compute(self._engine, lambda: load(name, keys.items), is_large)
+        if not found.count:  # they were deleted, or never existed
+            self._forget(name)
+            return
+        too_new, now = self._too_new(found), self._wall_time()
+        next_ = await compute(self._engine, lambda: assign(found, too_new, now, is_round), is_large)
+        if not self._is_leader():
+            return
+        if next_.txn is not None:
+            (result,) = await write(self._engine, next_.txn)
+            if result.succeeded:
+                self._count(name, next_)
+            if not (result.succeeded and next_.is_last):
+                self._changed[name] = None
+            self._check_in(name, COUNT_SECONDS)
+        for seconds in next_.waits:
+            self._check_in(name, seconds)
+        self._plan_round(found, next_, is_round)
+        await self._measure(found, next_, is_large)
+
+    def _check_in(self, name: str, seconds: float) -> None:
+        self._later[name] = min(self._later.get(name, inf), self._clock.seconds() + seconds)
+
+    def _plan_round(self, found: Partitions, last: Assignment, was_round: bool) -> None:
+        if not found.is_by_load:
+            self._rounds.pop(found.name, None)
+            return
+        # A new keeper waits, because the previous one may just have had a round.
+        rounds = self._rounds.setdefault(found.name, _Rounds(self._clock.seconds() + ROUND_SECONDS))
+        rounds.is_needed |= last.needs_round or not was_round
+        if rounds.is_needed:
+            self._check_in(found.name, rounds.next_at - self._clock.seconds())
+
+    # -- metrics and the log ---------------------------------------------------------------------
+
+    def _count(self, name: str, done: Assignment) -> None:
+        measures = self._engine.measures
+        measures.partition_moves.update({(name, why): n for why, n in done.moves.items()})
+        measures.partition_crashes[name] += len(done.crashes.new)
+        for part in done.crashes.suspects.new_aside:
+            self._log.warn(
+                "partition {part} of {name} is set aside, because it crashes its workers",
+                part=part,
+                name=name,
+            )
+
+    async def _measure(self, found: Partitions, last: Assignment, is_large: bool) -> None:
+        unserved, details = await compute(
+            self._engine,
+            lambda: (found.count_unserved(), gauges(found, last.crashes, last.loads)),
+            is_large,
+        )
+        if self._is_leader():
+            measures = self._engine.measures
+            measures.partitions[found.name] = found.count, len(found.workers), unserved
+            measures.partition_details[found.name] = details
+
+    def _too_new(self, found: Partitions) -> frozenset[int]:
+        """Return the new workers that must wait, because others may start at the same time."""
+        name, now, workers = found.name, self._clock.seconds(), frozenset(found.workers)
+        # If there are owners already when this node becomes the leader, no worker has to wait.
+        settled = self._settled.get(name, workers if found.owned else frozenset())
+        new = workers - settled
+        count, first, last = self._joining.pop(name, (0, now, now))
+        last = now if len(new) > count else last
+        due = min(last + SETTLE_SECONDS, first + SETTLE_SECONDS_MAX)
+        if new and now < due:
+            self._joining[name] = len(new), first, last
+            self._settled[name], self._later[name] = settled & workers, due
+            return new
+        self._settled[name] = workers
+        return frozenset()
+
+    # -- the watch (see uring.watch.Sink) --------------------------------------------------------
+
+    full = False
+
+    def on_events(self, batch: Sequence[Notification]) -> None:
+        for notification in batch:
+            for event in notification.events:
+                if not isinstance(event, Change) or event.label == ASSIGNMENT:
+                    continue
+                name = name_of(event.name)
+                if not is_report(event.name):
+                    self._changed[name] = None
+                elif rounds := self._rounds.get(name):
+                    rounds.is_needed = True
+                    self._check_in(name, rounds.next_at - self._clock.seconds())
+        self._work()
+
+    def ended(self, error: UringError, resume: int | None) -> None:
+        self._subscription = None
+
+    def subscribed(self, revision: int) -> None:
+        # On etcd, the watch begins later than the first read, which may lack the first workers.
+        if self._subscription is not None:
+            Deferred.fromCoroutine(self._find_all()).addErrback(self._failed)
+
+    def compacted(self, revision: int, oldest: int) -> None: ...
+    def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None: ...
+    def progress(self, revision: int) -> None: ...

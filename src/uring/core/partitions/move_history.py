@@ -1,0 +1,82 @@
+"""The recent moves of partitions with their reasons, in the key ``keeper/moves``, for people."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from typing import Literal, TypeAlias
+
+import msgspec
+from attrs import define, field
+from msgspec import Struct
+from msgspec.json import Decoder
+
+from uring.core.keyspace.commands import Put
+from uring.core.partitions.model import Partitions
+from uring.core.recipes.partitions import ranges
+
+MOVES_KEPT, RANGES_KEPT, WORKERS_KEPT = 30, 20, 5
+"""The number of entries, and of the ranges and workers that each of them names."""
+
+Reason: TypeAlias = Literal[
+    "start",
+    "join",
+    "leave",
+    "crash",
+    "restart",
+    "rejoin",
+    "balance",
+    "drain",
+    "failure",
+    "resize",
+    "pause",
+    "resume",
+    "trial",
+    "retry",
+]
+
+
+class Move(Struct, frozen=True):
+    """The partitions that one assignment has moved for the same reason."""
+
+    at: float
+    reason: str
+    count: int
+    ranges: list[list[int]]
+    from_: list[str] = msgspec.field(name="from")
+    to: list[str]
+
+
+_MOVES = Decoder(list[Move])
+
+
+def read_moves(found: Partitions) -> list[Move]:
+    """Return the recent moves, the newest first."""
+    return found.note("moves", _MOVES) or []
+
+
+@define
+class MoveLog:
+    """The moves of one assignment."""
+
+    _moves: defaultdict[str, list[tuple[int, str | None, str | None]]] = field(
+        factory=lambda: defaultdict(list), init=False
+    )
+
+    def add(self, reason: Reason, part: int, from_: str | None, to: str | None) -> None:
+        self._moves[reason].append((part, from_, to))
+
+    def counts(self) -> Counter[str]:
+        return Counter({reason: len(each) for reason, each in self._moves.items()})
+
+    def puts(self, found: Partitions, now: float) -> list[Put]:
+        """Return the operations that add these moves to the recent ones."""
+        new = []
+        for reason, moves in self._moves.items():
+            parts, givers, takers = zip(*moves, strict=True)
+            shown = ranges(sorted(parts))[:RANGES_KEPT]
+            new.append(Move(round(now, 3), reason, len(parts), shown, _most(givers), _most(takers)))
+        return [found.put_note("moves", [*new, *read_moves(found)][:MOVES_KEPT])] if new else []
+
+
+def _most(workers: tuple[str | None, ...]) -> list[str]:
+    return [name for name, _ in Counter(filter(None, workers)).most_common(WORKERS_KEPT)]

@@ -1,0 +1,226 @@
+"""Crashes of workers: what the keeper notes about them, and which workers are on probation.
+
+The key of a worker is gone when it has crashed, so the keeper notes all running workers in
+``keeper/crashes``.  It changes this key in the transaction that moves the partitions, so that each
+crash counts once, whichever keeper sees it.  :mod:`uring.core.partitions.crash_isolation` judges
+partitions.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from itertools import islice
+
+from attrs import define, field
+from msgspec import Struct
+from msgspec.json import Decoder
+from msgspec.structs import replace
+
+from uring.core.keyspace.commands import Compare, Put
+from uring.core.partitions.crash_isolation import Suspect, Suspects
+from uring.core.partitions.model import (
+    Partitions,
+    Ranges,
+    WorkerRecord,
+    elapsed,
+    numbers_in,
+    stored,
+)
+from uring.core.recipes.partitions import ranges
+
+YOUNG_SECONDS = 30.0
+"""A crash counts against a worker if it has run for less than this time."""
+PROBATION_CRASHES = 2
+PROBATION_SECONDS, PROBATION_SECONDS_MAX = 10.0, 45.0
+"""The shortest and the longest time for which a worker that keeps crashing must stay up."""
+STABLE_SECONDS, FORGOTTEN_SECONDS = 60.0, 900.0
+"""Crashes are forgotten when a later process has run for so long, or none was started."""
+PROGRAMS_MAX = 1000
+
+
+class RunningWorker(Struct, frozen=True, array_like=True):
+    """A running worker."""
+
+    program: str
+    """The identity of the worker over restarts; empty if it has none."""
+    joined_at: float
+    is_leaving: bool = False
+
+
+class Crashed(Struct, frozen=True, array_like=True):
+    """The recent crashes of one program."""
+
+    count: int
+    at: float
+    uptime: float
+    """The seconds for which the last process has run."""
+
+    @property
+    def probation_seconds(self) -> float:
+        return min(max(1.5 * self.uptime + 5, PROBATION_SECONDS), PROBATION_SECONDS_MAX)
+
+
+class _Note(Struct, frozen=True, omit_defaults=True):
+    """The value of the key ``keeper/crashes``.  Times are those of the wall clock."""
+
+    members: dict[int, RunningWorker] = {}
+    programs: dict[str, Crashed] = {}
+    count: int = 0
+    """The number of partitions that ``suspects`` refers to."""
+    suspects: list[tuple[Suspect, Ranges]] = []
+    crashed_at: float = 0.0
+    tolerance: int = 0
+    false_alarm_at: float = 0.0
+
+
+_NOTE = Decoder(_Note)
+
+
+def program_of(worker: WorkerRecord) -> str:
+    if worker.name:
+        return f"name {worker.name}"
+    return f"host {worker.host} {worker.command}" if worker.host else ""
+
+
+@define(eq=False)
+class Crashes:
+    """The note ``keeper/crashes`` at the wall-clock time ``now``, which the methods change."""
+
+    _found: Partitions
+    _now: float
+    members: dict[int, RunningWorker] = field(init=False)
+    programs: dict[str, Crashed] = field(init=False)
+    suspects: Suspects = field(init=False)
+    new: dict[int, str] = field(factory=dict, init=False)
+    """The workers whose crashes :meth:`review` has found, with their names."""
+    _stored: _Note = field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        note = self._stored = self._found.note("crashes", _NOTE) or _Note()
+        self.members, self.programs = dict(note.members), dict(note.programs)
+        parts = {
+            part: suspect
+            for suspect, stored in note.suspects
+            for part in numbers_in(stored, note.count, self._found.count)
+        }
+        self.suspects = Suspects(
+            self._now, parts, note.crashed_at, note.tolerance, note.false_alarm_at
+        )
+
+    def unchanged(self) -> Compare:
+        """Return the comparison that fails if another keeper or an operator changes the note."""
+        key = stored(self._found.keys.notes + "crashes")
+        return Compare(key, "mod", "=", self._found.note_revision("crashes"))
+
+    def puts(self) -> list[Put]:
+        """Return the operations that store the note, if it has changed."""
+        suspects, groups = self.suspects, defaultdict(list)
+        for part, suspect in sorted(suspects.parts.items()):
+            groups[suspect].append(part)
+        note = _Note(
+            self.members,
+            dict(islice(self.programs.items(), max(0, len(self.programs) - PROGRAMS_MAX), None)),
+            self._found.count if groups else 0,
+            [(it, [(a, b) for a, b in ranges(parts)]) for it, parts in groups.items()],
+            suspects.crashed_at,
+            suspects.tolerance,
+            suspects.false_alarm_at,
+        )
+        return [] if note == self._stored else [self._found.put_note("crashes", note)]
+
+    # -- crashes ---------------------------------------------------------------------------------
+
+    def review(self) -> None:
+        """Note which workers have joined, left and crashed, and what time has changed."""
+        found, now, suspects = self._found, self._now, self.suspects
+        ended = {id_: each for id_, each in self.members.items() if id_ not in found.workers}
+        lost: defaultdict[int, dict[int, float]] = defaultdict(dict)
+        served: dict[int, float] = {}
+        for each in found.owned if ended or suspects.parts else ():
+            if each.worker in ended and not each.ownership.released:
+                lost[each.worker] |= dict.fromkeys(found.parts(each), each.ownership.age(now))
+            elif found.is_served(each):
+                served |= dict.fromkeys(found.parts(each), each.ownership.age(now))
+        for worker, member in ended.items():
+            del self.members[worker]
+            if not (member.is_leaving or worker in found.stopped or found.has_rejoined(worker)):
+                self._ended(worker, member, lost[worker])
+        suspects.advance(served)
+        for worker, about in found.workers.items():
+            member = self.members.get(worker) or RunningWorker(program_of(about), round(now, 3))
+            is_leaving = worker in found.stopped or (about.weight <= 0 and not about.drained)
+            self.members[worker] = replace(member, is_leaving=is_leaving)
+        self._forget()
+
+    def _ended(self, worker: int, member: RunningWorker, ages: dict[int, float]) -> None:
+        """Note the end of a worker that has not said that it leaves."""
+        before = self.programs.get(member.program)
+        count = 0 if before is None else before.count
+        if not ages and count < PROBATION_CRASHES:
+            return  # it may have left so quickly that the keeper has not seen that
+        is_named = member.program.startswith("name ")
+        self.new[worker] = member.program.removeprefix("name ") if is_named else str(worker)
+        uptime = elapsed(member.joined_at, self._now)
+        is_explained = any(map(self.suspects.is_on_trial, ages))
+        counts = bool(member.program) and uptime < YOUNG_SECONDS and not is_explained
+        if counts:
+            self.programs.pop(member.program, None)  # the oldest ones come first
+            self.programs[member.program] = Crashed(count + 1, self._now, round(uptime, 1))
+        # If the same worker crashes again while others run, it is more likely the cause.
+        others = any(each.program != member.program for each in self.members.values())
+        if ages or not self.members:  # the only worker crashes even without the suspects
+            uptimes = (elapsed(each.joined_at, self._now) for each in self.members.values())
+            has_other_cause = counts and is_named and count > 0 and others
+            self.suspects.blame(ages, has_other_cause, max(uptimes, default=0.0))
+        else:  # this does not end a calm, because one worker may crash all the time
+            self.suspects.tolerate()
+        if self.suspects.new_aside:
+            self.programs.clear()  # the partition was the cause
+
+    def _forget(self) -> None:
+        for member in self.members.values():
+            crashed = self.programs.get(member.program)
+            if crashed is not None and self._is_successor(member, crashed):
+                left = STABLE_SECONDS - elapsed(max(member.joined_at, crashed.at), self._now)
+                if left > 0:
+                    self.suspects.waits.append(left)
+                else:
+                    del self.programs[member.program]
+        for program, crashed in list(self.programs.items()):
+            if elapsed(crashed.at, self._now) >= FORGOTTEN_SECONDS:
+                del self.programs[program]
+
+    @staticmethod
+    def _is_successor(member: RunningWorker, crashed: Crashed) -> bool:
+        """Tell whether a worker may replace the one that crashed, whose lease may end later."""
+        return member.joined_at > crashed.at - crashed.uptime
+
+    # -- probation -------------------------------------------------------------------------------
+
+    def count_of(self, worker: WorkerRecord) -> int:
+        """Return the number of recent crashes of a worker's program."""
+        crashed = self.programs.get(program_of(worker))
+        return 0 if crashed is None else crashed.count
+
+    def probation(self) -> dict[int, float]:
+        """Return the workers that get no partitions yet, each with the seconds until it does.
+
+        No worker is on probation if that would leave none to do the work.
+        """
+        found, waiting = self._found, {}
+        for worker, member in self.members.items() if self.programs else ():
+            crashed = self.programs.get(member.program)
+            if crashed and crashed.count >= PROBATION_CRASHES and worker in found.workers:
+                left = crashed.probation_seconds - elapsed(member.joined_at, self._now)
+                if left > 0 and found.worker_name(worker) not in found.stopped.values():
+                    waiting[worker] = left
+        if waiting:
+            told = {
+                each.ownership.next
+                for each in found.owned
+                if found.worker_name(each.worker) not in (None, each.ownership.next)
+            }
+            owners = {each.worker for each in found.owned}
+            owners |= {id_ for id_ in waiting if found.worker_name(id_) in told}
+            waiting = {worker: left for worker, left in waiting.items() if worker not in owners}
+        return waiting if set(found.candidates().values()) - waiting.keys() else {}

@@ -1,0 +1,102 @@
+"""The keys of assignments: named items, each of which is served by the owner of its partition.
+
+For the set ``bots``, the partitions are called ``assignments:bots``, and these keys begin with
+``assignments/bots/``:
+
+- ``items/BITS/NAME``: an item, with its data.
+- ``errors/BITS/NAME``: the last error of its work.
+- ``outbox/NN``: the fences that keep the changes from a database's outbox in order.
+
+BITS are the low bits of the name's hash, the lowest first.  If the number of partitions is a power
+of two, the items of one partition therefore share a prefix.  No key depends on that number, so
+items survive a resize, and can be imported into any cluster.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from uring.core.recipes.partitions import partition_number
+from uring.core.recipes.stored_json import Stored
+
+PREFIX = "assignments/"
+PARTITIONS_PREFIX = "assignments:"
+"""Keeps the partitions of a set apart from those that a program creates with the same name."""
+BITS = 12
+COUNT_MAX = 1 << BITS
+"""The most partitions of a set.  One worker may own them all, and needs a watch for each."""
+SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
+
+
+class Record(Stored, frozen=True):
+    data: Any
+
+
+class Failure(Stored, frozen=True):
+    error: str
+
+
+class Keys:
+    """The keys of the set ``name``, and the name of its partitions."""
+
+    def __init__(self, name: str) -> None:
+        self.items, self.errors = f"{PREFIX}{name}/items/", f"{PREFIX}{name}/errors/"
+        self.outbox = f"{PREFIX}{name}/outbox/"
+        self.partitions = PARTITIONS_PREFIX + name
+
+    def item(self, name: str) -> str:
+        return self.items + _path(name)
+
+    def error(self, name: str) -> str:
+        return self.errors + _path(name)
+
+    def name_in(self, key: str) -> str | None:
+        """Return the name in the key of an item or an error; None for any other key."""
+        name = key.split("/", 4)[-1].encode(errors="replace").decode()
+        path = _path(name)
+        return name if name and key in (self.items + path, self.errors + path) else None
+
+
+def group(number: int, count: int) -> str:
+    """Return the BITS with which all items of a partition begin.
+
+    Unless ``count`` is a power of two, items of other partitions begin with them, too.
+    """
+    return _bits(number)[: math.gcd(count, COUNT_MAX).bit_length() - 1]
+
+
+def _path(name: str) -> str:
+    return f"{_bits(partition_number(name, COUNT_MAX))}/{name}"
+
+
+def _bits(number: int) -> str:
+    return f"{number % COUNT_MAX:0{BITS}b}"[::-1]
+
+
+def placement(partitions: Mapping[str, Any] | None, name: str) -> dict[str, Any]:
+    """Return the partition of an item, with its state and its owner.
+
+    ``partitions`` is a response of ``GET /partitions/NAME``, or None if no worker has started yet.
+    """
+    if partitions is None:
+        return {"partition": None, "state": "unserved", "owner": None}
+    number = partition_number(name, partitions["count"])
+
+    def is_in(ranges: Sequence[Sequence[int]]) -> bool:
+        return any(first <= number <= last for first, last in ranges)
+
+    worker = next((each for each in partitions["workers"] if is_in(each["ranges"])), None)
+    states = {
+        "moving": any(each["partition"] == number for each in partitions["stopping"]),
+        "served": worker is not None,
+        "paused": is_in(partitions["paused"]),
+        "set aside": any(each["partition"] == number for each in partitions["set_aside"]),
+        "suspect": is_in(partitions["suspects"]),
+    }
+    return {
+        "partition": number,
+        "state": next((state for state, holds in states.items() if holds), "unserved"),
+        "owner": worker and {field: worker[field] for field in ("name", "value", "host", "pid")},
+    }

@@ -1,0 +1,36 @@
+"""The history of a schedule: its latest attempts, in a fixed number of keys that are reused."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from uring.core.recipes.schedules.keys import CRASHES, HISTORY, STATE
+from uring.core.recipes.schedules.state import PastAttempt, State
+from uring.core.recipes.stored_json import decode
+
+HISTORY_LENGTH = 20
+
+
+def history_key(name: str, count: int) -> str:
+    """Return the key of an attempt, which a later one overwrites."""
+    return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
+
+
+def history_keys(name: str) -> list[str]:
+    return [history_key(name, slot) for slot in range(HISTORY_LENGTH)]
+
+
+def all_keys(name: str) -> list[str]:
+    """Return the keys that a schedule can have between its runs, starting with its state."""
+    return [STATE + name, CRASHES + name, *history_keys(name)]
+
+
+def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[PastAttempt]:
+    """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
+    values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
+    attempts = [attempt for each in values if each and (attempt := decode(PastAttempt, each))]
+    current = state.current
+    if current is None or len(attempts) < HISTORY_LENGTH:
+        return attempts
+    is_over = (attempts[0].due, attempts[0].attempt) == (current.due, current.attempt)
+    return attempts if is_over else attempts[1:]  # the key of a running attempt has the oldest one

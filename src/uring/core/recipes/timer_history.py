@@ -1,0 +1,97 @@
+"""The history of a set of timers.  Times are in milliseconds since 1970.
+
+Each name has one key with its latest events, and one in an index by the time of the latest event,
+through which a worker finds the expired ones.
+"""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import replace
+
+from uring.core.recipes.retry_and_crash_rules import Outcome
+from uring.core.recipes.stored_json import HasValue, Stored
+from uring.core.recipes.timers import Keys, Record
+
+EVENTS_MAX, TRACEBACKS_MAX, DATA_BYTES_MAX = 20, 3, 512
+"""The limits for one name."""
+NAMES_MAX = 250_000
+"""The number of names that have a history in one set.  The oldest histories are deleted first."""
+
+
+class SetOptions(Stored, frozen=True):
+    """The options that are stored with a set."""
+
+    keep: int = 0
+    """The time for which an event is kept; 0 for no history."""
+
+
+def keep_of(item: HasValue | None) -> int:
+    return (SetOptions.of(item) or SetOptions()).keep
+
+
+class Event(Stored, frozen=True):
+    """An attempt that is over, or a cancellation."""
+
+    outcome: Outcome
+    due: int
+    zone: str
+    attempt: int
+    process: str
+    started: int
+    recorded: int
+    duration: int | None = None
+    error: str | None = None
+    traceback: str | None = None
+    data: msgspec.Raw = msgspec.Raw(b"null")
+    is_skipped: bool = False
+    """This is no value of ``outcome``, because 0.5.1 could not read the history otherwise."""
+
+    @property
+    def shown_outcome(self) -> Outcome:
+        return "skipped" if self.is_skipped else self.outcome
+
+    @classmethod
+    def about(cls, record: Record, outcome: Outcome, process: str, started: int, now: int) -> Event:
+        attempt = 0 if outcome == "cancelled" else record.attempts
+        event = cls(outcome, record.due, record.timetable.zone, attempt, process, started, now)
+        return replace(event, data=record.data) if len(record.data) <= DATA_BYTES_MAX else event
+
+
+class History(Stored, frozen=True):
+    events: tuple[Event, ...] = ()
+    """The newest first."""
+
+    @property
+    def time(self) -> int:
+        return self.events[0].recorded if self.events else 0
+
+    def since(self, time: int) -> tuple[Event, ...]:
+        return tuple(each for each in self.events if each.recorded >= time)
+
+
+def add_event(
+    keys: Keys, name: str, stored: HasValue | None, event: Event, keep: int
+) -> dict[str, str | None]:
+    """Return the keys to store, and with None those to delete, given the current history key."""
+    old = History.of(stored) or History()
+    events = (event, *old.since(event.recorded - keep))[:EVENTS_MAX]
+    trimmed = (replace(each, traceback=None) for each in events[TRACEBACKS_MAX:])
+    new = History((*events[:TRACEBACKS_MAX], *trimmed))
+    changes: dict[str, str | None] = {keys.expiry_key(name, old.time): None} if old.events else {}
+    return changes | {keys.history + name: new.encode(), keys.expiry_key(name, new.time): ""}
+
+
+def add_cancellation(
+    keys: Keys,
+    name: str,
+    stored: HasValue | None,
+    record: Record | None,
+    process: str,
+    now: int,
+    keep: int,
+) -> dict[str, str | None]:
+    """Like :func:`add_event`, for the cancellation of ``record`` by ``process``."""
+    if record is None or not keep:
+        return {}
+    return add_event(keys, name, stored, Event.about(record, "cancelled", process, now, now), keep)

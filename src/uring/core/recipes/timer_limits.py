@@ -1,0 +1,85 @@
+"""Tells the timers that wait only for a limit from those that wait for a worker."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Self
+
+from attrs import frozen
+
+from uring.core.recipes.errors import InvalidValue
+from uring.core.recipes.timers import Keys, WorkerInfo
+
+BACKLOGS_SHOWN = 5
+
+
+@frozen
+class PublishedLimits:
+    """The limits that a set's workers have published, and the slots that their runs have taken.
+
+    A worker with a free place starts every due timer that its limits allow, so the remaining ones
+    are limited.  The slots alone would not show that: those of a busy key are free for a moment
+    after each run.
+    """
+
+    runs_keyed: bool
+    """Whether any worker runs timers that have a concurrency key."""
+    limits_unkeyed: bool
+    limits_all_keys: bool
+    running: Mapping[str, int]
+    """The number of slots that each key has taken."""
+    saturated: frozenset[str]
+    """The keys that have no free slot."""
+    is_paused: bool = False
+    """A pause holds back all timers, like a limit of zero."""
+
+    @classmethod
+    def of(
+        cls,
+        keys: Keys,
+        workers: Mapping[str, WorkerInfo | None],
+        full: Iterable[str],
+        slots: Iterable[str],
+        is_paused: bool = False,
+    ) -> Self:
+        """The arguments are the keys below ``keys.worker``, ``keys.full`` and the slots' prefix."""
+        busy = {keys.worker + key.removeprefix(keys.full) for key in full}
+        free = [info for key, info in workers.items() if info and key not in busy]
+        limits = [info.per_key for info in workers.values() if info and info.runs_keyed]
+        per_key = max(filter(None, limits)) if limits and all(limits) else None
+        taken = []
+        for key in slots:
+            with suppress(InvalidValue):  # somebody has stored something else
+                taken.append(keys.keyed.parse_slot(key))
+        usable = Counter(key for key, number in taken if per_key and number < per_key)
+        has_rate_limit = any(info.has_rate_limit for info in free)
+        has_per_key = per_key is not None and any(info.per_key == per_key for info in free)
+        return cls(
+            runs_keyed=bool(limits),
+            limits_unkeyed=is_paused or has_rate_limit,
+            limits_all_keys=is_paused or has_rate_limit or has_per_key,
+            running=Counter(key for key, _ in taken),
+            saturated=frozenset(key for key, count in usable.items() if count == per_key),
+            is_paused=is_paused,
+        )
+
+    def hold_back(self, concurrency_key: str | None) -> bool:
+        """Return whether a due timer with this key waits only for a limit, or for a pause."""
+        if concurrency_key is None:
+            return self.limits_unkeyed
+        return self.limits_all_keys or concurrency_key in self.saturated
+
+    def largest(self, backlogs: Mapping[str, int]) -> list[dict[str, Any]]:
+        """Describe the keys that have the most due timers, given their numbers."""
+        keys = sorted(filter(backlogs.get, backlogs), key=lambda key: (-backlogs[key], key))
+        return [
+            {
+                "key": key,
+                "due": backlogs[key],
+                "running": self.running.get(key, 0),
+                "limited": self.hold_back(key) and not self.is_paused,
+            }
+            for key in keys[:BACKLOGS_SHOWN]
+        ]

@@ -1,0 +1,181 @@
+"""Reads and changes rings through the engine of a node."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Set
+from contextlib import suppress
+from typing import TypeVar
+
+from attrs import frozen
+from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import ATTEMPTS, compute, read, write
+from uring.core.keyspace.commands import Grant, Lease, Revoke, Txn
+from uring.core.ring import handoffs, plans
+from uring.core.ring.model import Ring, RingWorker, load, ring_range
+from uring.core.ring.plans import NewNode, RingChange
+from uring.errors import Conflict, NotFound, Overloaded, UringError
+
+T = TypeVar("T")
+LARGE_BYTES, LARGE_VNODES = 1 << 14, 1 << 14
+"""Computations with rings of this size take several milliseconds, and run in a thread."""
+DEFAULT = "mring"
+"""The name of the ring that is served at /mring."""
+
+
+@frozen
+class Rings:
+    """The rings of the cluster, as the client of ``engine`` may use them."""
+
+    engine: Engine
+
+    async def read(self, name: str = DEFAULT, stale: bool = False) -> Ring:
+        (found,) = await read(self.engine, ring_range(name), stale=stale)
+        is_large = sum(len(each.record) for each in found.items) >= LARGE_BYTES
+        return await compute(self.engine, lambda: load(name, found.revision, found.items), is_large)
+
+    async def compute(self, ring: Ring, work: Callable[[Ring], T]) -> T:
+        """Return ``work(ring)``, computed in a thread if the ring is large."""
+        return await compute(self.engine, lambda: work(ring), ring.definition.size >= LARGE_VNODES)
+
+    async def change(self, work: Callable[[Ring], Txn | None], name: str = DEFAULT) -> None:
+        """Commit the transaction that ``work`` computes, or nothing if that is None.
+
+        If the ring has changed in the meantime, it is computed again.  A node makes one change of a
+        ring at a time, because several would only conflict with each other.
+        """
+        async with self.engine.locks.setdefault(f"ring/{name}", DeferredLock()):
+            for _ in range(ATTEMPTS):
+                txn = await self.compute(await self.read(name), work)
+                if txn is None:
+                    return
+                (result,) = await write(self.engine, txn)
+                if result.succeeded:
+                    return
+            raise Overloaded("the ring is changing too often; try again later")
+
+    # -- changes -----------------------------------------------------------------------------------
+
+    async def create(
+        self, size: int, strategy: str, replicas: int, hold: bool | None = None
+    ) -> int:
+        """Create the ring unless it exists; return its size.
+
+        If it has this size already, only ``hold`` is changed, unless that is None.
+        """
+        found = size
+
+        def work(ring: Ring) -> Txn | None:
+            nonlocal found
+            txn = plans.create(ring, size, strategy, replicas, hold is not False)
+            found = ring.definition.size or size
+            if not ring.revision:
+                return txn
+            if found != size or hold in (None, ring.definition.hold):
+                return None
+            definition = replace(ring.definition, hold=hold)
+            return Txn((ring.is_unchanged(),), (ring.put_definition(definition),))
+
+        await self.change(work)
+        return found
+
+    async def add(self, node: NewNode) -> None:
+        """Add a node, unless the ring has it."""
+
+        def work(ring: Ring) -> Txn | None:
+            plans.check_exists(ring)
+            if plans.check_name(node.name) in ring.nodes:
+                return None
+            return plans.commit(plans.plan(ring, RingChange(add=(node,))))
+
+        await self.change(work)
+
+    async def remove(self, name: str) -> None:
+        await self.change(lambda ring: plans.commit(plans.plan(ring, RingChange(remove=(name,)))))
+
+    async def commit(self, revision: int, digest: str, change: RingChange) -> None:
+        """Carry out a plan exactly as it was shown."""
+
+        def work(ring: Ring) -> Txn:
+            if ring.revision != revision:
+                raise Conflict("the ring has changed since the plan was made; make a new plan")
+            found = plans.plan(ring, change)
+            if found.digest != digest:
+                raise Conflict("the plan does not match the current ring; make a new plan")
+            return plans.commit(found, plans.PLAN)
+
+        await self.change(work)
+
+    async def abandon(self, name: str, ring: str = DEFAULT) -> int:
+        """Move the vnodes of a node that cannot hand them off any more; return their number."""
+        count = 0
+
+        def work(found: Ring) -> Txn | None:
+            nonlocal count
+            txn, count = handoffs.abandon(found, name)
+            return txn if count else None
+
+        await self.change(work, ring)
+        return count
+
+    async def take_over(self, ended: Set[str], name: str = DEFAULT) -> None:
+        """Give the vnodes of workers that have ended to others, which do not get their data."""
+        ring = await self.read(name)
+        if not ring.nodes.keys() - ring.ended:
+            return  # there is no other node
+
+        def work(ring: Ring) -> Txn | None:
+            found = tuple(sorted(ring.ended & ring.nodes.keys() & ended))
+            if not found:
+                return None
+            taken_over = (*ring.definition.taken_over, *found)
+            ring.definition = replace(ring.definition, taken_over=taken_over)
+            txn = plans.commit(plans.plan(ring, RingChange(remove=found)))
+            return Txn((*txn.compares, *map(ring.is_worker, found)), txn.then)
+
+        await self.change(work, name)
+        for each in sorted(ended):  # in the same order in each process
+            with suppress(Conflict, NotFound):  # it has joined again, or has no vnodes
+                await self.abandon(each, name)
+
+    # -- workers -----------------------------------------------------------------------------------
+
+    async def join(
+        self, node: NewNode, instance: str, address: str, ttl_ms: int, add: bool = True
+    ) -> Lease:
+        """Start to hand off the vnodes of a node; return the lease that its process must renew.
+
+        With ``add``, or if it was taken over, the node is added if the ring does not have it.
+        An earlier process with the same ``instance`` has ended, and its lease is revoked.
+        """
+        (lease,) = await write(self.engine, Grant(ttl_ms))
+        assert isinstance(lease, Lease)
+        worker = RingWorker(lease.id, instance, address)
+        try:
+            ring = await self.read()
+            present = ring.workers.get(node.name)
+            if present is not None and present.instance == instance:
+                await write(self.engine, Revoke(present.lease))
+
+            def work(ring: Ring) -> Txn:
+                if node.name in ring.workers:
+                    raise Conflict(f"another process has joined as {node.name!r}; use another name")
+                return handoffs.join(ring, node, worker, add)
+
+            await self.change(work)
+        except UringError:
+            await write(self.engine, Revoke(lease.id))
+            raise
+        return lease
+
+    async def finish(self, vnode: int, lease: int, joined: int) -> Ring:
+        """Make the assigned node the owner of a vnode; see :func:`handoffs.finish`."""
+
+        await self.change(lambda ring: handoffs.finish(ring, vnode, lease, joined))
+        ring = await self.read()
+        if len(ring.moved) > handoffs.MOVED_MAX:
+            with suppress(UringError):  # the next hand-off tries again
+                await self.change(lambda ring: plans.store_owners(ring, ring.owners))
+        return ring

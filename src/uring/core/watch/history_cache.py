@@ -1,0 +1,155 @@
+"""Pieces of the history, which the subscriptions that are behind share.
+
+After a failover, hundreds of watches resume at about the same revision, and most of them want few
+of the changes.  So the names in a piece are kept longer than its changes: a watch skips the pieces
+without its prefix, and reads only the others again.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator, Sequence
+from itertools import count
+from operator import attrgetter
+
+from attrs import define, field
+
+from uring.core.keyspace.changes import Change
+from uring.core.watch.recent_changes import notifications
+from uring.core.watch.subscription import Notification
+
+NAMES_BYTES = 16 << 20
+CHANGES_BYTES = 2 << 20
+"""The memory for the names of all pieces, and for the changes of those that were used last."""
+OVERHEAD, NAME_OVERHEAD = 200, 48
+"""The estimated memory of a piece or a change, and of a name, in addition to its data, in bytes."""
+SELECTIONS_MAX = 4
+"""The number of prefixes for which a piece keeps its notifications, with their encodings."""
+
+_FIRST, _REVISION = attrgetter("first"), attrgetter("revision")
+
+
+@define(eq=False)
+class Piece:
+    """The changes of the revisions from ``first`` to ``last``."""
+
+    first: int
+    last: int
+    names: list[bytes]
+    """Their names in ascending order."""
+    names_size: int
+    changes: Sequence[Change]
+    """Empty if they must be read again."""
+    size: int
+    used: float = field(default=0.0, init=False)
+    """When it was added to the cache, or last searched."""
+    _index: list[tuple[bytes, int]] = field(factory=list, init=False)
+    """The name and the place of each change, in ascending order; empty until it is needed."""
+    _selections: dict[bytes, list[Notification]] = field(factory=dict, init=False)
+
+    @classmethod
+    def of(cls, changes: Sequence[Change]) -> Piece | None:
+        if not changes:
+            return None
+        names = sorted(dict.fromkeys([each.name for each in changes]))
+        names_size = sum(map(len, names)) + NAME_OVERHEAD * len(names) + OVERHEAD
+        size = sum([len(each.new) + len(each.old) for each in changes]) + OVERHEAD * len(changes)
+        return cls(changes[0].revision, changes[-1].revision, names, names_size, changes, size)
+
+    def may_have(self, prefix: bytes) -> bool:
+        place = bisect_left(self.names, prefix)
+        return place < len(self.names) and self.names[place].startswith(prefix)
+
+    def select(self, prefix: bytes, first: int) -> Sequence[Notification]:
+        """Return the notifications about the keys with ``prefix``, from revision ``first`` on."""
+        found = self._selections.get(prefix)
+        if found is None:
+            if len(self._selections) >= SELECTIONS_MAX:
+                del self._selections[next(iter(self._selections))]
+            wanted = [self.changes[place] for place in sorted(self._places_of(prefix))]
+            found = self._selections[prefix] = list(notifications(wanted))
+        return found[bisect_left(found, first, key=_REVISION) :]
+
+    def _places_of(self, prefix: bytes) -> Iterator[int]:
+        if not self._index:
+            self._index = sorted(zip([each.name for each in self.changes], count()))
+        for place in range(bisect_left(self._index, (prefix,)), len(self._index)):
+            name, found = self._index[place]
+            if not name.startswith(prefix):
+                return
+            yield found
+
+    def end_before(self, revision: int) -> None:
+        if self.last >= revision:
+            self.last = revision - 1
+            self.changes = self.changes[: bisect_left(self.changes, revision, key=_REVISION)]
+            self._selections, self._index = {}, []
+
+    def drop_changes(self) -> None:
+        self.changes, self._selections, self._index = (), {}, []
+
+
+@define(eq=False)
+class PieceCache:
+    _pieces: list[Piece] = field(factory=list, init=False)
+    """In ascending order, without overlaps."""
+    _names_size: int = field(default=0, init=False)
+    _loaded: dict[Piece, None] = field(factory=dict, init=False)
+    """The pieces with changes; the one that was used last is at the end."""
+    _changes_size: int = field(default=0, init=False)
+
+    def skip(self, revision: int, prefix: bytes, now: float) -> tuple[int, Piece | None, int]:
+        """Skip the pieces from ``revision`` on that have no key with ``prefix``.
+
+        Return the next revision, its piece if that is known, and the number of searched pieces.
+        """
+        pieces, searched = self._pieces, 0
+        for place in range(max(0, bisect_right(pieces, revision, key=_FIRST) - 1), len(pieces)):
+            piece = pieces[place]
+            if piece.first > revision:
+                break
+            if piece.last >= revision:
+                searched, piece.used = searched + 1, now
+                if piece.may_have(prefix):
+                    if piece in self._loaded:
+                        self._loaded[piece] = self._loaded.pop(piece)
+                    return revision, piece, searched
+                revision = piece.last + 1
+        return revision, None, searched
+
+    def add(self, piece: Piece, now: float) -> None:
+        """Add a piece that was just read.  It is cut off where the next known one begins."""
+        piece.used = now
+        while self._pieces and self._names_size > NAMES_BYTES:
+            self._remove(0)
+        pieces = self._pieces
+        place = bisect_left(pieces, piece.first, key=_FIRST)
+        if place < len(pieces) and pieces[place].first == piece.first:
+            self._remove(place)
+        if place:
+            pieces[place - 1].end_before(piece.first)
+        if place < len(pieces):
+            piece.end_before(pieces[place].first)
+        pieces.insert(place, piece)
+        self._names_size += piece.names_size
+        while self._loaded and self._changes_size + piece.size > CHANGES_BYTES:
+            self._unload(next(iter(self._loaded)))
+        self._loaded[piece] = None
+        self._changes_size += piece.size
+
+    def expire(self, before: float) -> None:
+        """Remove the pieces that were last used before this time."""
+        for place in reversed(range(len(self._pieces))):
+            if self._pieces[place].used < before:
+                self._remove(place)
+
+    def _remove(self, place: int) -> None:
+        piece = self._pieces.pop(place)
+        self._names_size -= piece.names_size
+        if piece in self._loaded:
+            self._unload(piece)
+
+    def _unload(self, piece: Piece) -> None:
+        del self._loaded[piece]
+        self._changes_size -= piece.size
+        piece.drop_changes()

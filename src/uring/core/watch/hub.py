@@ -1,0 +1,519 @@
+"""Sends every change to the subscriptions: at once, or from the history."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice, repeat, tee
+from typing import Any
+
+from attrs import define, field
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from uring.core.keyspace.changes import Change, Event
+from uring.core.keyspace.history import read
+from uring.core.keyspace.state_machine import Applied
+from uring.core.watch import large_batches
+from uring.core.watch.history_cache import Piece, PieceCache
+from uring.core.watch.prefix_index import PrefixIndex
+from uring.core.watch.recent_changes import PIECE_BYTES, History, notifications
+from uring.core.watch.subscription import (
+    FAILED,
+    Backlog,
+    Mode,
+    Notification,
+    Sink,
+    Snapshot,
+    Subscription,
+    Watch,
+    resume_point,
+)
+from uring.core.watch.timeouts import expired_timeout
+from uring.errors import InternalError, Overloaded, Unavailable, UringError
+
+SWEEP_SECONDS = 0.5
+SNAPSHOTS_MAX = 4
+"""Snapshots that are sent at the same time; others wait."""
+LIVE_EVENTS = 10_000
+"""Events that are sent at once, to all subscriptions together."""
+SMALL_BATCH = 100
+"""Further subscriptions get a larger batch from the history, one after the other."""
+BYTES_PER_EVENT = 512
+"""For these two limits, values of this size count as one more event."""
+TURN_BYTES = 512 << 10
+"""The work for subscriptions that are behind after which the reactor handles other events.  It is
+measured as the size of the pieces that they get, and takes some milliseconds."""
+VISIT_BYTES, SEARCH_BYTES = 1000, 100
+"""The same measure for the turn of a subscription, and for a piece that is searched."""
+CACHE_SECONDS = 10.0
+"""The time for which a piece of the history is kept after its last use."""
+
+
+def _weight_of(batch: Sequence[Notification]) -> int:
+    """Return the number of events that ``batch`` counts as."""
+    changes = [event for each in batch for event in each.events if type(event) is Change]
+    return len(batch) + sum([len(each.new) + len(each.old) for each in changes]) // BYTES_PER_EVENT
+
+
+@define(eq=False)
+class Hub:
+    """All subscriptions of a node.  Its methods are for the reactor thread."""
+
+    clock: Any
+    history: History
+    submit: Callable[[Callable[[], Any], Callable[[Any], None]], None]
+    """Runs jobs in order in a thread."""
+    open_view: Callable[[], Any | None]
+    """Returns a view of the present state; None while the state is being replaced."""
+    read: Callable[[Callable[[Any], Any], Callable[[Any], None]], bool]
+    """Calls the first function with a view of the state in a thread, and the second one with the
+    result.  Returns False, and does nothing, while the state is being replaced."""
+    refusal: Callable[[], UringError | None] = lambda: None
+    """Returns why replicated changes must not be sent at the moment, or None."""
+    guarded: Callable[[Callable[[], None]], None] = lambda work: work()
+    """Runs calls of the reactor and of threads; an exception in them stops the node."""
+    log: Logger = field(factory=lambda: Logger(namespace="uring.watch"))
+    _live: PrefixIndex = field(factory=PrefixIndex, init=False)
+    _local: dict[Subscription, None] = field(factory=dict, init=False)
+    """The subscriptions to events of this node only."""
+    _all: dict[Subscription, None] = field(factory=dict, init=False)
+    _waiting: dict[Subscription, None] = field(factory=dict, init=False)
+    _queue: deque[Subscription] = field(factory=deque, init=False)
+    """Subscriptions that are behind and whose clients read; each gets one piece in turn."""
+    _blocked: deque[Subscription] = field(factory=deque, init=False)
+    """Those that wait for the end of a read of the history, which may have their next piece."""
+    _is_reading: bool = field(default=False, init=False)
+    _pieces: PieceCache = field(factory=PieceCache, init=False)
+    _work_done: float = field(default=0.0, init=False)
+    _working: Any = field(default=None, init=False)
+    _snapshots: int = field(default=0, init=False)
+    _snapshots_wanted: dict[Subscription, None] = field(factory=dict, init=False)
+    """The subscriptions that wait for the end of another snapshot."""
+    _swept: float = field(default=0.0, init=False)
+
+    # -- interface of the API ----------------------------------------------------------------------
+
+    def subscribe(self, watch: Watch, sink: Sink) -> Subscription:
+        """Begin a watch.  ``sink.subscribed`` is called at once, all other methods later."""
+        subscription = Subscription(
+            watch,
+            sink,
+            next=self.history.next if watch.start is None else max(2, watch.start),
+            last_event_at=self.clock.seconds(),
+            on_resume=self._resumed,
+            on_close=self._drop,
+        )
+        sink.subscribed(self.history.next - 1)
+        self._all[subscription] = None
+        if watch.start is None and not watch.begins_with_snapshot:
+            self._go_live(subscription)
+        else:
+            self._enqueue(subscription)
+        return subscription
+
+    def count(self, prefix: bytes) -> int:
+        """Return the number of subscriptions to keys with ``prefix``."""
+        return sum(each.watch.prefix.startswith(prefix) for each in self._all if each.watch.prefix)
+
+    # -- interface of the node ---------------------------------------------------------------------
+
+    def publish(self, applied: Sequence[Applied]) -> None:
+        """Send the events of applied entries to the subscriptions that are up to date."""
+        for each in applied:
+            self.history.append(each)
+        events = [event for each in applied for event in each.events] if self._all else []
+        watched = events and self._live.candidates(events)
+        if not (watched or (events and self._waiting)):
+            return
+        if not self._may_send(resume_point(events[0])):
+            return
+        now = self.clock.seconds()
+        if watched:
+            self._publish(watched, now)
+        for subscription in list(self._waiting):
+            if subscription.next <= self.history.next:
+                del self._waiting[subscription]
+                self._enqueue(subscription)
+
+    def publish_local(self, event: dict[str, object]) -> None:
+        notification = Notification(self.history.next - 1, (event,), False)
+        for subscription in list(self._local):
+            if subscription.sink.full:
+                self._end(subscription, Overloaded("the client reads events too slowly"), None)
+            else:
+                self._send(subscription, [notification], self.clock.seconds())
+
+    def sweep(self) -> None:
+        """Send progress, and end subscriptions that wait too long.  Call this at every tick."""
+        now = self.clock.seconds()
+        if now - self._swept < SWEEP_SECONDS:
+            return
+        self._swept = now
+        self._pieces.expire(now - CACHE_SECONDS)
+        self._may_send()
+        for subscription in list(self._all):
+            idle = now - subscription.last_event_at
+            if subscription.mode is Mode.LIVE:
+                every = subscription.watch.progress
+                if every and idle >= every and not subscription.sink.full:
+                    subscription.last_event_at = now
+                    self._call(subscription, "progress", self.history.next - 1)
+            else:
+                self._end_if_late(subscription, now)
+
+    def state_replaced(self, revision: int, floor: int) -> None:
+        """Continue after a snapshot from another node has replaced the state.
+
+        The changes up to ``revision`` were not applied here; the subscriptions read them from the
+        history.
+        """
+        following = self.history.next
+        self.history.reset(revision, floor)
+        self._pieces = PieceCache()
+        for subscription in list(self._all):
+            if subscription.snapshot:
+                reason = "the state of this node was replaced; read the snapshot again"
+                resume = self._resume_point(subscription, following)
+                self._end(subscription, Unavailable(reason), resume)
+            elif subscription.mode is not Mode.LIVE:
+                self._enqueue(subscription)
+            elif subscription.watch.prefix:
+                self._fall_behind(subscription, following)
+                self._enqueue(subscription)
+
+    def end(self, error: UringError, following: int | None = None, local: bool = False) -> None:
+        """End the subscriptions; those to events of this node only if ``local`` is true.
+
+        ``following`` is the first revision that was not sent to up-to-date subscriptions.
+        """
+        for subscription in list(self._all):
+            if subscription.watch.prefix or local:
+                resume = self._resume_point(subscription, following or self.history.next)
+                self._end(subscription, error, resume)
+
+    def _may_send(self, following: int | None = None) -> bool:
+        """Return whether replicated changes may be sent; if not, end the subscriptions."""
+        problem = self.refusal()
+        if problem is not None:
+            self.end(problem, following)
+        return problem is None
+
+    def stop(self) -> None:
+        self.end(Unavailable("the node is stopping"), local=True)
+        if self._working is not None and self._working.active():
+            self._working.cancel()
+
+    # -- subscriptions that are up to date ---------------------------------------------------------
+
+    def _go_live(self, subscription: Subscription) -> None:
+        subscription.mode = Mode.LIVE
+        if subscription.watch.prefix:
+            self._live.add(subscription)
+        else:
+            self._local[subscription] = None
+
+    def _publish(self, events: Sequence[Event], now: float) -> None:
+        if large_batches.is_larger(events, large_batches.LARGE_BYTES):
+            matches = self._match_large(events)
+        else:
+            matches = self._live.match(notifications(events))
+        sent, weight, weighed = 0, 0, None
+        for subscription, batch in matches:
+            if batch is not weighed:  # the subscriptions to a prefix follow each other
+                weight, weighed = _weight_of(batch), batch
+            is_late = sent >= LIVE_EVENTS and weight > SMALL_BATCH
+            self._send_live(subscription, batch, now, is_late)
+            sent += weight
+
+    def _send_live(
+        self, subscription: Subscription, batch: list[Notification], now: float, is_late: bool
+    ) -> None:
+        if subscription.mode is not Mode.LIVE:
+            return  # the sink of another subscription has closed it
+        if subscription.sink.full or is_late:
+            self._fall_behind(subscription, batch[0].resume_point)
+            if not subscription.sink.full:
+                self._enqueue(subscription)
+        else:
+            self._send(subscription, batch, now)
+
+    def _fall_behind(self, subscription: Subscription, following: int) -> None:
+        subscription.next = following
+        subscription.mode = Mode.BEHIND
+        subscription.last_event_at = self.clock.seconds()
+        self._live.remove(subscription)
+
+    def _send(self, subscription: Subscription, batch: Sequence[Notification], now: float) -> None:
+        subscription.is_fresh = False
+        try:  # the same as _call, which is too slow for each event of each subscription
+            if subscription.sink.on_events(batch) is not False:
+                subscription.last_event_at = now
+        except Exception:
+            self._failed(subscription, batch[0].resume_point if subscription.watch.prefix else None)
+
+    def _call(self, subscription: Subscription, method: str, *arguments: Any) -> Any:
+        """Call a method of the sink; an exception in it ends only this subscription."""
+        try:
+            return getattr(subscription.sink, method)(*arguments)
+        except Exception:
+            self._failed(subscription, self._resume_point(subscription, self.history.next))
+
+    def _failed(self, subscription: Subscription, resume: int | None) -> None:
+        self.log.failure("a watch has failed")
+        if subscription.mode is not Mode.ENDED:  # otherwise, the sink knows of its end
+            self._end(subscription, InternalError(FAILED), resume)
+
+    # -- subscriptions that are behind -------------------------------------------------------------
+
+    def _resumed(self, subscription: Subscription) -> None:
+        if subscription.mode in (Mode.BEHIND, Mode.SNAPSHOT):
+            self._enqueue(subscription)
+
+    def _enqueue(self, subscription: Subscription) -> None:
+        if subscription.is_queued or subscription.mode is Mode.ENDED:
+            return
+        subscription.is_queued = True
+        self._queue.append(subscription)
+        self._work_later()
+
+    def _next_queue(self) -> deque[Subscription]:
+        return self._blocked if self._blocked and not self._is_reading else self._queue
+
+    def _work_later(self) -> None:
+        if self._working is None and self._next_queue():
+            self._working = self.clock.callLater(0, self.guarded, self._work)
+
+    def _work(self) -> None:
+        """Send one piece each to some subscriptions, so that the reactor is not busy for long."""
+        self._working, self._work_done = None, 0
+        self._may_send()
+        for _ in range(len(self._blocked) + len(self._queue)):
+            queue = self._next_queue()
+            if not queue or self._work_done >= TURN_BYTES:
+                break
+            subscription = queue.popleft()
+            subscription.is_queued = False
+            self._work_done += VISIT_BYTES
+            self._advance(subscription)
+        self._work_later()
+
+    def _advance(self, subscription: Subscription) -> None:
+        if subscription.mode in (Mode.ENDED, Mode.LIVE) or subscription.is_reading:
+            return
+        if subscription.backlog is not None:
+            if not subscription.sink.full:
+                self._send_part(subscription, subscription.backlog)
+            return
+        if subscription.mode is Mode.SNAPSHOT:
+            if not subscription.sink.full:
+                self._read_snapshot(subscription)
+            return
+        watch, wanted, following = subscription.watch, subscription.next, self.history.next
+        is_missed = wanted < self.history.floor
+        may_skip = watch.begins_with_snapshot or (is_missed and watch.read_snapshot is not None)
+        if subscription.is_fresh and may_skip:
+            self._begin_snapshot(subscription)
+        elif wanted > following:
+            subscription.mode = Mode.WAITING
+            self._waiting[subscription] = None
+        elif is_missed:
+            reason = "the client reads too slowly: the next changes were compacted"
+            self._end(subscription, Overloaded(reason), wanted)
+        elif wanted == following:
+            self._go_live(subscription)
+        else:
+            subscription.mode = Mode.BEHIND
+            if not subscription.sink.full:
+                self._catch_up(subscription)
+
+    def _catch_up(self, subscription: Subscription) -> None:
+        """Skip the pieces without changes for a subscription, and send or read the next one."""
+        now, prefix = self.clock.seconds(), subscription.watch.prefix
+        wanted, piece, searched = self._pieces.skip(subscription.next, prefix, now)
+        self._work_done += searched * SEARCH_BYTES
+        subscription.next = wanted
+        if wanted == self.history.next:
+            self._go_live(subscription)
+            return
+        first = wanted if piece is None else max(piece.first, self.history.floor)
+        if piece is None or not piece.changes:
+            piece = Piece.of(self.history.recent(first))
+            if piece is None:
+                self._read_piece(subscription, first)
+                return
+            self._pieces.add(piece, now)
+            self._work_done += piece.size
+        self._send_piece(subscription, piece)
+        self._enqueue(subscription)
+
+    def _read_piece(self, subscription: Subscription, first: int) -> None:
+        if self._is_reading:
+            subscription.is_queued = True
+            self._blocked.append(subscription)
+            return
+        self._is_reading = subscription.is_reading = True
+        if not self.read(
+            lambda view: Piece.of(read(view, first, PIECE_BYTES)),
+            lambda result: self.guarded(lambda: self._was_read(subscription, result)),
+        ):
+            self._is_reading = subscription.is_reading = False  # the next sweep tries again
+
+    def _was_read(self, subscription: Subscription, result: Piece | Failure | None) -> None:
+        self._is_reading = subscription.is_reading = False
+        self._work_later()
+        if subscription.mode is Mode.ENDED or not self._may_send():
+            return
+        wanted, floor = subscription.next, self.history.floor
+        is_missing = isinstance(result, Failure)
+        if isinstance(result, Failure):
+            self.log.warn("a watch has ended: {why}", why=result.getErrorMessage())
+        elif result and result.first <= wanted:
+            self._pieces.add(result, self.clock.seconds())
+            self._send_piece(subscription, result)
+        elif wanted <= floor:
+            # It was compacted meanwhile, or the floor is a revision that a recovery has skipped.
+            subscription.next += wanted == floor
+        else:
+            is_missing = True
+        if is_missing:
+            reason = "the next changes cannot be read here; resume on another node"
+            self._end(subscription, Unavailable(reason), wanted)
+        self._enqueue(subscription)
+
+    def _send_piece(self, subscription: Subscription, piece: Piece) -> None:
+        batch = piece.select(subscription.watch.prefix, subscription.next)
+        self._work_done += piece.size * len(batch) / len(piece.changes)
+        subscription.next = max(subscription.next, piece.last + 1)
+        is_large = (
+            piece.size + piece.names_size + len(batch) * large_batches.EVENT_BYTES
+            > large_batches.LARGE_BYTES
+        )
+        if batch and is_large and subscription.watch.accepts_parts:
+            backlog = Backlog(large_batches.divide(batch), subscription.next)
+            self._begin_parts(subscription, backlog, batch[0].resume_point)
+        elif batch:
+            self._send(subscription, batch, self.clock.seconds())
+
+    # -- large batches -----------------------------------------------------------------------------
+
+    def _match_large(
+        self, events: Sequence[Event]
+    ) -> Iterator[tuple[Subscription, list[Notification]]]:
+        """Begin to send ``events`` in parts, and yield the subscriptions that get them at once."""
+        for subscriptions, matching in self._live.select(events):
+            if large_batches.is_larger(matching, large_batches.PART_BYTES):
+                accepting = [each for each in subscriptions if each.watch.accepts_parts]
+                copies = tee(large_batches.divide(notifications(matching)), len(accepting))
+                for subscription, divided in zip(accepting, copies, strict=True):
+                    backlog = Backlog(divided, self.history.next)
+                    self._begin_parts(subscription, backlog, resume_point(matching[0]))
+            if others := [each for each in subscriptions if each.mode is Mode.LIVE]:
+                yield from zip(others, repeat(list(notifications(matching))))
+
+    def _begin_parts(self, subscription: Subscription, backlog: Backlog, first: int) -> None:
+        """Send the parts of a batch, which begins with revision ``first``, in later turns."""
+        subscription.backlog = backlog
+        self._fall_behind(subscription, first)
+        self._enqueue(subscription)
+
+    def _send_part(self, subscription: Subscription, backlog: Backlog) -> None:
+        part = next(backlog.parts, None)
+        if part is None:
+            subscription.next, subscription.backlog = backlog.following, None
+        else:
+            subscription.next = part[-1].revision + (not part[-1].has_more)
+            self._work_done += large_batches.PART_BYTES
+            self._send(subscription, part, self.clock.seconds())
+        self._enqueue(subscription)
+
+    # -- snapshots ---------------------------------------------------------------------------------
+
+    def _begin_snapshot(self, subscription: Subscription) -> None:
+        watch = subscription.watch
+        if self._snapshots >= SNAPSHOTS_MAX:
+            self._snapshots_wanted[subscription] = None
+            return
+        self._snapshots_wanted.pop(subscription, None)
+        view = self.open_view()
+        if view is None or watch.read_snapshot is None:
+            return  # the next sweep tries again
+        self._snapshots += 1
+        revision = self.history.next - 1
+        subscription.mode = Mode.SNAPSHOT
+        subscription.snapshot = Snapshot(
+            revision, view, watch.read_snapshot(view), self.clock.seconds()
+        )
+        if not watch.begins_with_snapshot:
+            self._call(subscription, "compacted", revision, self.history.floor)
+        self._enqueue(subscription)
+
+    def _read_snapshot(self, subscription: Subscription) -> None:
+        snapshot = subscription.snapshot
+        assert snapshot is not None
+        subscription.is_reading = True
+        self.submit(
+            lambda: next(snapshot.pieces),
+            lambda result: self.guarded(lambda: self._piece_read(subscription, snapshot, result)),
+        )
+
+    def _piece_read(self, subscription: Subscription, snapshot: Snapshot, result: Any) -> None:
+        subscription.is_reading = False
+        if subscription.mode is Mode.ENDED:
+            self._close_snapshot(snapshot)
+            return
+        if not self._may_send():
+            return
+        if isinstance(result, Failure):
+            self.log.failure("a snapshot for a watch cannot be read", failure=result)
+            self._end(subscription, Unavailable("the snapshot could not be read; try again"), None)
+            return
+        items, is_last = result
+        subscription.last_event_at = self.clock.seconds()
+        self._call(subscription, "snapshot", snapshot.revision, items, is_last)
+        if is_last and subscription.mode is Mode.SNAPSHOT:
+            subscription.snapshot = None
+            self._close_snapshot(snapshot)
+            subscription.next = snapshot.revision + 1
+            subscription.is_fresh = False
+            subscription.mode = Mode.BEHIND
+        self._enqueue(subscription)
+
+    def _close_snapshot(self, snapshot: Snapshot) -> None:
+        self._snapshots -= 1
+        snapshot.view.close()
+        for subscription in islice(self._snapshots_wanted, SNAPSHOTS_MAX - self._snapshots):
+            self._enqueue(subscription)
+
+    # -- the end -----------------------------------------------------------------------------------
+
+    def _end_if_late(self, subscription: Subscription, now: float) -> None:
+        resume = self._resume_point(subscription, self.history.next)
+        if timeout := expired_timeout(subscription, now, resume):
+            self._end(subscription, *timeout)
+        elif subscription.mode is Mode.BEHIND:
+            self._enqueue(subscription)
+
+    def _resume_point(self, subscription: Subscription, following: int) -> int | None:
+        """Return the first revision that was not sent."""
+        if not subscription.watch.prefix:
+            return None
+        if subscription.mode is Mode.LIVE:
+            return following
+        if subscription.is_fresh and subscription.watch.begins_with_snapshot:
+            return None  # the snapshot was not complete
+        return subscription.next
+
+    def _end(self, subscription: Subscription, error: UringError, resume: int | None) -> None:
+        self._drop(subscription)
+        self._call(subscription, "ended", error, resume)
+
+    def _drop(self, subscription: Subscription) -> None:
+        if subscription.mode is Mode.LIVE and subscription.watch.prefix:
+            self._live.remove(subscription)
+        subscription.mode, subscription.backlog = Mode.ENDED, None
+        for group in (self._all, self._waiting, self._local, self._snapshots_wanted):
+            group.pop(subscription, None)
+        snapshot, subscription.snapshot = subscription.snapshot, None
+        if snapshot is not None and not subscription.is_reading:
+            self._close_snapshot(snapshot)
