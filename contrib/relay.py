@@ -15,8 +15,8 @@ from twisted.internet.interfaces import IListeningPort
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from uring.peers.hello import HELLO_BYTES_MAX, MAGIC, Hello, decode_hello
-from uring.raft.encoding import DecodeError
+from uring.raft_node.peers.hello import HELLO_BYTES_MAX, MAGIC, Hello, decode_hello
+from uring.raft_node.raft.encoding import DecodeError
 
 _LENGTH = 4
 _HOST = "127.0.0.1"

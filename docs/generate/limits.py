@@ -24,7 +24,7 @@ from uring.core.recipes.schedules.history import HISTORY_LENGTH
 from uring.core.ring import model as ring
 from uring.core.ring import plans, transfers
 from uring.core.watch import timeouts
-from uring.node.monitoring.timeline import EVENTS_MAX
+from uring.raft_node.monitoring.timeline import EVENTS_MAX
 from uring.server.limit_options import GROUPS, AllLimits
 from uring.server.log_observers import WARNINGS_MAX
 from uring.utils.inputs.toml_file import TOML_BYTES_MAX

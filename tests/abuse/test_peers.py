@@ -1,6 +1,6 @@
 """Abuse of the port between nodes: the names (P1 ...) are those of docs/internals/testing.md.
 
-P5 and P7 to P9 are in tests/peers, too, where there are secrets and certificates.
+P5 and P7 to P9 are in tests/raft_node/peers, too, where there are secrets and certificates.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from typing import Any
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.peers.base import LIMIT, MeshHarness, Wire, hello
+from tests.raft_node.peers.base import LIMIT, MeshHarness, Wire, hello
 from tests.support.commands import put
 from tests.support.node_harness import NodeHarness, make_harness
-from uring.peers.codec import decode_messages, encode_messages
-from uring.peers.framing import PeerLimits, encode_frame
-from uring.peers.hello import HelloRefused, encode_hello
-from uring.raft.encoding import DecodeError, seal
-from uring.raft.messages import (
+from uring.raft_node.peers.codec import decode_messages, encode_messages
+from uring.raft_node.peers.framing import PeerLimits, encode_frame
+from uring.raft_node.peers.hello import HelloRefused, encode_hello
+from uring.raft_node.raft.encoding import DecodeError, seal
+from uring.raft_node.raft.messages import (
     Append,
     AppendResponse,
     Heartbeat,
@@ -29,7 +29,7 @@ from uring.raft.messages import (
     Vote,
     VoteResponse,
 )
-from uring.raft.types import ConfState, EntryKind, Snapshot, SnapshotMeta
+from uring.raft_node.raft.types import ConfState, EntryKind, Snapshot, SnapshotMeta
 
 BEAT = Heartbeat(to=1, from_=2, term=1)
 

@@ -11,11 +11,11 @@ from twisted.python.usage import UsageError
 from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
-from uring.peers.address import advertised
+from uring.raft_node.peers.address import advertised
+from uring.raft_node.store.directory import open_directory
+from uring.raft_node.store.failures import DirectoryError
 from uring.server.options import Options
 from uring.server.security import secure
-from uring.store.directory import open_directory
-from uring.store.failures import DirectoryError
 
 WORDS: list[tuple[Sequence[str], str]] = [
     (["--nope"], "nope"),

@@ -6,7 +6,7 @@ from twisted.logger import capturedLogs, formatEvent
 from tests.support.http import SiteTestCase, complete, parse
 from uring.api.client_limits import Limits
 from uring.api.http.refused_connections import CONNECTIONS_MAX
-from uring.peers.framing import PeerLimits
+from uring.raft_node.peers.framing import PeerLimits
 from uring.server.shared_port import PeerOrHttpFactory
 
 

@@ -18,7 +18,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from uring.cli.init.addresses import Address
 from uring.cli.main import main
-from uring.peers.certificate_names import client_name, host_names
+from uring.raft_node.peers.certificate_names import client_name, host_names
 from uring.server.certificate_checks import objections
 from uring.server.options import Options
 from uring.server.security import secure

@@ -19,7 +19,7 @@ from tests.selection import slow
 from uring.cli.exit_codes import FAILED
 from uring.cli.init import compose
 from uring.cli.main import main
-from uring.peers.certificate_names import host_names
+from uring.raft_node.peers.certificate_names import host_names
 from uring.server.options import Options
 
 KUBERNETES = ("--kubernetes", "--image=registry.example:5000/uring:1")

@@ -15,7 +15,7 @@ from uring.client import Client
 from uring.client.errors import TlsFailed, TlsNotSpoken, WrongCertificate
 from uring.client.tls import TlsTrust
 from uring.errors import TlsRequired, UringError
-from uring.peers.tls import ClientTls, Files
+from uring.raft_node.peers.tls import ClientTls, Files
 from uring.server.shared_port import PeerOrHttpFactory
 
 

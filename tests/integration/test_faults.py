@@ -23,7 +23,7 @@ from uring.errors import DiskFull
 
 TWISTD = "from twisted.scripts.twistd import run; run()"
 SWEEP = """
-import uring.peers.mesh as mesh
+import uring.raft_node.peers.mesh as mesh
 source = "def _sweep(self, count=[0]):\\n" \\
     "    count[0] += 1\\n" \\
     "    if count[0] > 1: raise ZeroDivisionError('planted')\\n" \\

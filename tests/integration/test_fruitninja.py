@@ -16,7 +16,7 @@ from contrib.cluster import free_ports
 from contrib.relay import dialler
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
-from uring.peers.hello import HELLO_BYTES_MAX, MAGIC, OLDEST, Hello, encode_hello
+from uring.raft_node.peers.hello import HELLO_BYTES_MAX, MAGIC, OLDEST, Hello, encode_hello
 
 ROOT = Path(__file__).resolve().parents[2]
 CONSOLE = str(ROOT / "bin" / "fruitninja")

@@ -15,7 +15,7 @@ from tests.integration.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from uring.errors import OutcomeUnknown, Unavailable
-from uring.store.directory import open_directory
+from uring.raft_node.store.directory import open_directory
 
 RUNNERS = {
     "twist": ["-m", "twisted", "uring"],

@@ -6,7 +6,7 @@ from contrib import RaftClient, UringServer
 from contrib.cluster import free_ports
 from tests.integration.base import ProcessTestCase
 from tests.selection import slow
-from uring.node.members.cluster_version import VERSION
+from uring.raft_node.members.cluster_version import VERSION
 
 NEWER = VERSION + 1
 
@@ -21,7 +21,7 @@ class Program(UringServer):
         words = super().command()
         place = words.index("-m")
         program = (
-            f"import runpy, uring.node.members.cluster_version as it; it.VERSION = {self.version}; "
+            f"import runpy, uring.raft_node.members.cluster_version as it; it.VERSION = {self.version}; "
             f"runpy.run_module({words[place + 1]!r}, run_name='__main__')"
         )
         return [*words[:place], "-c", program, *words[place + 2 :]]

@@ -18,9 +18,9 @@ from uring.core.auth import tokens
 from uring.core.auth.tokens import Token, digest
 from uring.core.keyspace.commands import RangeResult
 from uring.errors import OutcomeUnknown, Unavailable
+from uring.raft_node.store.directory import open_directory
 from uring.server import admin_token
 from uring.server.admin_token import FILE, TokenFileError, TokenRecovery
-from uring.store.directory import open_directory
 
 
 class FileTests(SynchronousTestCase):

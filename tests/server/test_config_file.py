@@ -13,7 +13,7 @@ from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.utils.inputs.forms import saved_forms
-from uring.peers.shared_secret import Secret
+from uring.raft_node.peers.shared_secret import Secret
 from uring.server import plugin
 from uring.server.options import Options, Settings
 

@@ -18,7 +18,7 @@ from contrib.cluster import free_ports
 from tests.selection import slow
 from uring.client import Client
 from uring.errors import NodeFailure, Unavailable, stops_node_on_error
-from uring.node.backup.directory import Archive
+from uring.raft_node.backup.directory import Archive
 from uring.server import service
 from uring.server.embedded import EmbeddedNode, StartFailed
 

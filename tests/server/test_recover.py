@@ -11,17 +11,17 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
-from tests.store.base import sync
+from tests.raft_node.store.base import sync
 from tests.support.commands import get, put, value
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover as command
 from uring.core.keyspace.commands import Command, Grant, Lease
 from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.state_machine import StateMachine
-from uring.node.members.member import MemberRecord, encode_member
-from uring.raft.encoding import seal
-from uring.raft.membership import encode_conf_change
-from uring.raft.types import (
+from uring.raft_node.members.member import MemberRecord, encode_member
+from uring.raft_node.raft.encoding import seal
+from uring.raft_node.raft.membership import encode_conf_change
+from uring.raft_node.raft.types import (
     ConfChange,
     ConfChangeKind,
     ConfChangeSingle,
@@ -29,11 +29,11 @@ from uring.raft.types import (
     EntryKind,
     HardState,
 )
+from uring.raft_node.store.directory import DataDirectory, open_directory
+from uring.raft_node.store.failures import DirectoryError
 from uring.server import new_cluster
 from uring.server.new_cluster import COUNTER_GAP, require_finished
 from uring.server.recover import apply_log, recover
-from uring.store.directory import DataDirectory, open_directory
-from uring.store.failures import DirectoryError
 
 OLD_CLUSTER = b"c" * 16
 

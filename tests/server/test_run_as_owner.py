@@ -11,10 +11,10 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.server.test_recover import fill
 from tests.support.disk import JOURNAL_BYTES
 from uring.cli.commands.recover import recover
+from uring.raft_node.store.directory import open_directory
 from uring.server.options import Options, Settings
 from uring.server.run_as_owner import as_owner
 from uring.server.startup_checks import backup_problem, problems
-from uring.store.directory import open_directory
 
 SOMEBODY = 12345
 

@@ -14,9 +14,9 @@ from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
 from tests.test_plugin import run
 from uring.core.diagnosis.procfs import Machine, Process
+from uring.raft_node.store.directory import open_directory
 from uring.server.plugin import Options
 from uring.server.startup_checks import backup_problem, problems
-from uring.store.directory import open_directory
 
 
 class ProblemsTests(SynchronousTestCase):

@@ -11,13 +11,13 @@ from twisted.logger import Logger, globalLogPublisher
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from tests.peers.base import MeshHarness
+from tests.raft_node.peers.base import MeshHarness
 from uring.errors import NodeFailure, stops_node_on_error
-from uring.node.fail_stop import ProgramTooOld
-from uring.peers.mesh import SWEEP_SECONDS, Mesh
-from uring.raft.invariants import InvariantViolation
+from uring.raft_node.fail_stop import ProgramTooOld
+from uring.raft_node.peers.mesh import SWEEP_SECONDS, Mesh
+from uring.raft_node.raft.invariants import InvariantViolation
+from uring.raft_node.store.failures import StoreDamaged, StoreFailed
 from uring.server.log_observers import UnhandledErrors
-from uring.store.failures import StoreDamaged, StoreFailed
 from uring.utils.reactor.fair_share import FairShare
 
 ERRORS = (ZeroDivisionError, StoreFailed, InvariantViolation, NodeFailure)

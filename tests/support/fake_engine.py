@@ -24,7 +24,7 @@ from uring.core.keyspace.state_machine import RULES, StateMachine
 from uring.core.watch import Hub, Sink, Subscription, Watch
 from uring.core.watch.recent_changes import History
 from uring.errors import Conflict, DiskFull, NotFound, Unavailable, UringError
-from uring.node.maintenance.disk_space import grows
+from uring.raft_node.maintenance.disk_space import grows
 
 
 def at_once(job: Callable[[], Any], done: Callable[[Any], None]) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from uring.store.leveldb_binding import plyvel
-from uring.store.manifest import BLOCK, FIRST, FULL, HEADER, LAST, MIDDLE, checksum
+from uring.raft_node.store.leveldb_binding import plyvel
+from uring.raft_node.store.manifest import BLOCK, FIRST, FULL, HEADER, LAST, MIDDLE, checksum
 
 PAGE = 4096
 

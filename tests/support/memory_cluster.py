@@ -26,7 +26,7 @@ from uring.core.keyspace import leases
 from uring.core.keyspace.commands import Lease
 from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.errors import Unavailable
-from uring.node.maintenance.lease_expiry import LeaseExpiry
+from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
 
 TICK = 0.05
 ADDRESS = "127.0.0.1:8081"

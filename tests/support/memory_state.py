@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from attrs import define, field
 
-from uring.store.database import range_of
-from uring.store.value_log import Value
+from uring.raft_node.store.database import range_of
+from uring.raft_node.store.value_log import Value
 
 
 class _Keys:

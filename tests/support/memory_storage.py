@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from uring.raft.storage import Compacted, Unavailable, limit_size
-from uring.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMeta
+from uring.raft_node.raft.storage import Compacted, Unavailable, limit_size
+from uring.raft_node.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMeta
 
 
 class MemoryStorage:

@@ -10,15 +10,15 @@ from attrs import define, field
 from twisted.internet.task import Clock
 
 from tests.support.disk import JOURNAL_BYTES, ManualDisk
-from uring.node.context import Context
-from uring.node.members.bootstrap import found_cluster
-from uring.node.members.cluster_version import VERSION
-from uring.node.node import Node
-from uring.node.settings import NodeSettings
-from uring.peers.codec import PeerMessage
-from uring.raft.rawnode import RawNode
-from uring.raft.settings import RaftSettings
-from uring.store.directory import DataDirectory, open_directory
+from uring.raft_node.context import Context
+from uring.raft_node.members.bootstrap import found_cluster
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.node import Node
+from uring.raft_node.peers.codec import PeerMessage
+from uring.raft_node.raft.rawnode import RawNode
+from uring.raft_node.raft.settings import RaftSettings
+from uring.raft_node.settings import NodeSettings
+from uring.raft_node.store.directory import DataDirectory, open_directory
 
 TICK = 0.05
 ELECTION = 1.0

@@ -168,7 +168,7 @@ class Authenticator:
 def certificate_name(transport: Any) -> str | None:
     """Return the name in the verified certificate of a client, None without a certificate.
 
-    See :class:`uring.peers.tls.ClientTls`.
+    See :class:`uring.raft_node.peers.tls.ClientTls`.
     """
     get_handle = getattr(transport, "getHandle", None)
     return getattr(get_handle(), "client_name", None) if get_handle else None

@@ -29,7 +29,7 @@ from uring.core.auth.tokens import Token, digest, is_id
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import update
 from uring.errors import UringError
-from uring.store.directory import has_data
+from uring.raft_node.store.directory import has_data
 
 FILE = "admin-token"
 """The name of the file in the data directory."""

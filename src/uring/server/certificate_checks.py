@@ -10,9 +10,9 @@ from attrs import frozen
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from uring.peers.address import advertised, canonical, parse
-from uring.peers.certificate_names import alternative_names, host_names, node_name
-from uring.peers.tls import Files
+from uring.raft_node.peers.address import advertised, canonical, parse
+from uring.raft_node.peers.certificate_names import alternative_names, host_names, node_name
+from uring.raft_node.peers.tls import Files
 from uring.server.options import Settings
 from uring.server.security import Security
 

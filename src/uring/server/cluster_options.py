@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from uring.peers.address import WILDCARDS, parse
+from uring.raft_node.peers.address import WILDCARDS, parse
 
 _MEMBER = re.compile(r"([1-9][0-9]{0,17})=(.+)")
 _TOKEN_DIGEST = re.compile(r"([0-9a-f]{16}):([0-9a-f]{64})")

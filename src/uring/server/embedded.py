@@ -13,12 +13,12 @@ from twisted.logger import globalLogPublisher
 
 from uring.core.engine.interface import Engine
 from uring.errors import Unavailable
+from uring.raft_node.store.failures import DirectoryError, StoreFailed
 from uring.server.api_service import ApiService
 from uring.server.log_observers import UnhandledErrors
 from uring.server.monotonic_clock import MonotonicReactor
 from uring.server.options import Options
 from uring.server.service import NodeService
-from uring.store.failures import DirectoryError, StoreFailed
 
 __all__ = ["EmbeddedNode", "StartFailed"]
 

@@ -20,10 +20,10 @@ from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
 from uring.core.engine.requests import update
 from uring.errors import UringError
-from uring.node.members import join_history
-from uring.node.members.bootstrap import Bootstrap
-from uring.node.node import Node
-from uring.peers.hello import Hello, HelloRefused
+from uring.raft_node.members import join_history
+from uring.raft_node.members.bootstrap import Bootstrap
+from uring.raft_node.node import Node
+from uring.raft_node.peers.hello import Hello, HelloRefused
 
 CHECK_SECONDS = 0.2
 

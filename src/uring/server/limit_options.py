@@ -9,7 +9,7 @@ import attrs
 from attrs import field, frozen
 
 from uring.api.client_limits import Limits
-from uring.peers.framing import PeerLimits
+from uring.raft_node.peers.framing import PeerLimits
 from uring.utils.inputs.misspellings import suggestion
 from uring.utils.inputs.units import parse_duration, parse_size
 

@@ -13,12 +13,12 @@ import time
 from uring.core.keyspace.state import Readable, Transaction
 from uring.core.keyspace.state_machine import StateMachine
 from uring.core.keyspace.successor_revision import REVISION_MAX, clock_revision
-from uring.node.members.member import MemberRecord
-from uring.raft.types import ConfState, HardState
+from uring.raft_node.members.member import MemberRecord
+from uring.raft_node.raft.types import ConfState, HardState
+from uring.raft_node.store.directory import DataDirectory
+from uring.raft_node.store.failures import DirectoryError
+from uring.raft_node.store.identity import ID_BYTES
 from uring.server.restored_owners import replace_owners
-from uring.store.directory import DataDirectory
-from uring.store.failures import DirectoryError
-from uring.store.identity import ID_BYTES
 
 UNFINISHED = bytes(ID_BYTES)
 """The cluster ID of a directory between :func:`begin` and :func:`finish`; no cluster has it."""

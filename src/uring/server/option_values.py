@@ -13,7 +13,7 @@ from contextlib import suppress
 from attrs import frozen
 from twisted.python.usage import UsageError
 
-from uring.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
+from uring.raft_node.peers.address import ENDPOINT_KINDS, WILDCARDS, parse
 from uring.utils.inputs.addresses import without_scheme
 from uring.utils.inputs.files import expand
 from uring.utils.inputs.misspellings import quoted

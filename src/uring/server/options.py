@@ -16,8 +16,8 @@ from twisted.python import usage
 
 from uring.api.client_limits import Limits
 from uring.core.ring.model import SIZE_MAX
-from uring.node.settings import HISTORY_CAP_BYTES
-from uring.peers.address import canonical
+from uring.raft_node.peers.address import canonical
+from uring.raft_node.settings import HISTORY_CAP_BYTES
 from uring.server import option_values as values
 from uring.server.cluster_options import initial_peers, token_digest, with_certificate
 from uring.server.config_file import Argument, Kind, arguments

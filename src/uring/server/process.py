@@ -16,7 +16,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
 from twisted.logger import globalLogPublisher
 
-from uring.node.requests.queries import allow_short_switch_interval
+from uring.raft_node.requests.queries import allow_short_switch_interval
+from uring.raft_node.store.failures import DirectoryError, StoreFailed
 from uring.server import log_format, memory_release
 from uring.server.api_service import ApiService
 from uring.server.file_descriptors import raise_limit
@@ -26,7 +27,6 @@ from uring.server.options import Options, Settings
 from uring.server.service import NodeService
 from uring.server.systemd import SystemdNotifier
 from uring.server.watchdog import Watchdog, exit_after
-from uring.store.failures import DirectoryError, StoreFailed
 
 __all__ = ["Options", "makeService"]
 

@@ -16,18 +16,18 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from uring.core.keyspace.state_machine import StateMachine
-from uring.node.applier import apply_batch
-from uring.node.members.cluster_version import VERSION, require_support
-from uring.node.members.member import decode_member, load_member
-from uring.peers.address import parse
-from uring.raft.membership import decode_conf_change
-from uring.raft.types import ConfChangeKind, Entry, EntryKind
+from uring.raft_node.applier import apply_batch
+from uring.raft_node.members.cluster_version import VERSION, require_support
+from uring.raft_node.members.member import decode_member, load_member
+from uring.raft_node.peers.address import parse
+from uring.raft_node.raft.membership import decode_conf_change
+from uring.raft_node.raft.types import ConfChangeKind, Entry, EntryKind
+from uring.raft_node.store.directory import JOURNAL, DataDirectory, has_format_1, open_directory
+from uring.raft_node.store.failures import StoreFailed
+from uring.raft_node.store.file_permissions import DIRECTORY_MODE
+from uring.raft_node.store.transaction import StateTransaction
 from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
-from uring.store.directory import JOURNAL, DataDirectory, has_format_1, open_directory
-from uring.store.failures import StoreFailed
-from uring.store.file_permissions import DIRECTORY_MODE
-from uring.store.transaction import StateTransaction
 
 BATCH_BYTES = 4 * 1024 * 1024
 CONNECT_SECONDS = 1.0
@@ -186,7 +186,7 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
 
 def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
     """Recover a member with format 1, which is how a whole cluster is upgraded."""
-    from uring.format1 import directories
+    from uring.raft_node.format1 import directories
 
     def found(directory: DataDirectory, address: str) -> None:
         new_cluster.finish(directory, address, keep_owners=True)
@@ -199,7 +199,7 @@ def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
 def warning(path: Path, node_id: int) -> str:
     """Return where the log of a node ends, and the consequences of a recovery."""
     if has_format_1(path):
-        from uring.format1 import directories
+        from uring.raft_node.format1 import directories
 
         with as_owner(path) as place:
             return directories.recovery_warning(place, node_id)

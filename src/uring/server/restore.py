@@ -8,16 +8,16 @@ from collections.abc import Callable
 from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 
-from uring.format1.backups import PARTIAL, unpack
-from uring.node.backup.backup_file import BackupReader, Manifest
-from uring.node.members.cluster_version import VERSION
-from uring.peers.address import parse
-from uring.raft.types import ConfState, SnapshotMeta
+from uring.raft_node.backup.backup_file import BackupReader, Manifest
+from uring.raft_node.format1.backups import PARTIAL, unpack
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.peers.address import parse
+from uring.raft_node.raft.types import ConfState, SnapshotMeta
+from uring.raft_node.store.directory import DataDirectory, lock_directory, open_directory
+from uring.raft_node.store.failures import DirectoryError, StoreFailed
+from uring.raft_node.store.snapshots import SnapshotRejected, SnapshotSummary
 from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
-from uring.store.directory import DataDirectory, lock_directory, open_directory
-from uring.store.failures import DirectoryError, StoreFailed
-from uring.store.snapshots import SnapshotRejected, SnapshotSummary
 
 _NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
 """The folders that an empty volume may have: of its file system, and of an interrupted restore."""

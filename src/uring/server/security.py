@@ -10,9 +10,9 @@ from attrs import evolve, field, frozen
 from twisted.logger import Logger
 
 from uring.core.auth.tokens import Access
-from uring.peers.address import is_local, listener
-from uring.peers.shared_secret import Secret
-from uring.peers.tls import ClientTls, Files, PeerTls
+from uring.raft_node.peers.address import is_local, listener
+from uring.raft_node.peers.shared_secret import Secret
+from uring.raft_node.peers.tls import ClientTls, Files, PeerTls
 from uring.server.options import Settings
 from uring.utils.inputs.certificate_renewal import file_versions
 

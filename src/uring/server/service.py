@@ -21,28 +21,28 @@ from uring.api.schema import timer_charts
 from uring.core.auth.tokens import INITIAL, Token
 from uring.core.partitions.keeper import Keeper
 from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
-from uring.node.backup.directory import Archive
-from uring.node.backup.schedule import PeriodicBackups
-from uring.node.context import Context
-from uring.node.members.bootstrap import Bootstrap, found_cluster
-from uring.node.members.cluster_version import VERSION
-from uring.node.monitoring.disk_probe import DiskProbe
-from uring.node.node import Node
-from uring.node.settings import NodeSettings
-from uring.peers.address import client_endpoint, client_url
-from uring.peers.hello import NEWEST, OLDEST, Hello
-from uring.peers.mesh import Mesh
-from uring.raft.rawnode import RawNode
-from uring.raft.settings import RaftSettings
+from uring.raft_node.backup.directory import Archive
+from uring.raft_node.backup.schedule import PeriodicBackups
+from uring.raft_node.context import Context
+from uring.raft_node.members.bootstrap import Bootstrap, found_cluster
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.monitoring.disk_probe import DiskProbe
+from uring.raft_node.node import Node
+from uring.raft_node.peers.address import client_endpoint, client_url
+from uring.raft_node.peers.hello import NEWEST, OLDEST, Hello
+from uring.raft_node.peers.mesh import Mesh
+from uring.raft_node.raft.rawnode import RawNode
+from uring.raft_node.raft.settings import RaftSettings
+from uring.raft_node.settings import NodeSettings
+from uring.raft_node.store.directory import DataDirectory
+from uring.raft_node.store.disk_thread import DiskThread
+from uring.raft_node.store.file_permissions import is_exposed
 from uring.server import admin_token, initial_cluster
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest
 from uring.server.options import Settings
 from uring.server.start_command import shown
 from uring.server.startup_checks import open_data
-from uring.store.directory import DataDirectory
-from uring.store.disk_thread import DiskThread
-from uring.store.file_permissions import is_exposed
 
 HAND_OVER_SECONDS = 1.0
 ARCHIVE_STOP_SECONDS = 5.0

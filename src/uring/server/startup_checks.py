@@ -17,18 +17,24 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from uring.core.diagnosis.procfs import Machine, Process
-from uring.node.backup.directory import Archive, ArchiveError
-from uring.node.members.cluster_version import VERSION, require_support
-from uring.peers.address import advertised, listener, listening
+from uring.raft_node.backup.directory import Archive, ArchiveError
+from uring.raft_node.members.cluster_version import VERSION, require_support
+from uring.raft_node.peers.address import advertised, listener, listening
+from uring.raft_node.store.directory import (
+    JOURNAL,
+    LOCK,
+    DataDirectory,
+    has_format_1,
+    open_directory,
+)
+from uring.raft_node.store.failures import DirectoryError
+from uring.raft_node.store.snapshots import DATABASE
 from uring.server import admin_token
 from uring.server.certificate_checks import objections
 from uring.server.new_cluster import require_finished
 from uring.server.options import Settings
 from uring.server.run_as_owner import as_owner, reachable
 from uring.server.security import secure
-from uring.store.directory import JOURNAL, LOCK, DataDirectory, has_format_1, open_directory
-from uring.store.failures import DirectoryError
-from uring.store.snapshots import DATABASE
 
 _log = Logger(namespace="uring.store")
 
@@ -40,7 +46,7 @@ def open_data(settings: Settings) -> DataDirectory:
     """
     path, size = Path(settings.data_dir), settings.journal_mb << 20
     if has_format_1(path):
-        from uring.format1 import directories
+        from uring.raft_node.format1 import directories
 
         directories.convert(path, settings.node_id, size)
         _log.warn(
@@ -63,7 +69,7 @@ def conversion_problem(path: Path, node_id: int) -> str | None:
     """Return why a start could not convert a directory of format 1, or None.  Changes nothing."""
     if not has_format_1(path):
         return None
-    from uring.format1 import directories
+    from uring.raft_node.format1 import directories
 
     try:
         with as_owner(path) as place:

@@ -14,7 +14,7 @@ from tests.api.etcd.base import EtcdTestCase, b64
 from tests.support.http import RawClient
 from uring.core.etcd_protocol.http2_frames import Kind, frame
 from uring.core.etcd_protocol.messages import PutRequest, PutResponse
-from uring.peers.tls import ClientTls, Files
+from uring.raft_node.peers.tls import ClientTls, Files
 from uring.server.shared_port import PeerOrHttpFactory
 
 

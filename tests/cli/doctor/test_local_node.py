@@ -20,8 +20,8 @@ from uring.cli.doctor.local_node import LocalNode, endpoints, parse_command
 from uring.core.diagnosis.cluster_view import ClusterView
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.diagnosis.procfs import Machine, Process, is_here
-from uring.peers.address import listening
-from uring.store.directory import JOURNAL, LOCK
+from uring.raft_node.peers.address import listening
+from uring.raft_node.store.directory import JOURNAL, LOCK
 
 
 class ProcessTests(SynchronousTestCase):

@@ -14,8 +14,8 @@ from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Watch
 from uring.errors import Unavailable
-from uring.node.backup import streaming
-from uring.node.requests import queries
+from uring.raft_node.backup import streaming
+from uring.raft_node.requests import queries
 
 
 class Mistake(Exception):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.long.conformance.datadriven import Directive
 from tests.long.conformance.describe import CHANGE_LETTERS, configuration, progress
-from uring.raft.confchange import Changer, ConfChangeError, Configuration
-from uring.raft.settings import NO_LIMIT
-from uring.raft.types import ConfChangeSingle
+from uring.raft_node.raft.confchange import Changer, ConfChangeError, Configuration
+from uring.raft_node.raft.settings import NO_LIMIT
+from uring.raft_node.raft.types import ConfChangeSingle
 
 
 def parse_changes(text: str) -> tuple[ConfChangeSingle, ...]:

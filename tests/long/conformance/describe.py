@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 from attrs import frozen
 
-from uring.raft.confchange import Configuration
-from uring.raft.membership import decode_conf_change
-from uring.raft.messages import (
+from uring.raft_node.raft.confchange import Configuration
+from uring.raft_node.raft.membership import decode_conf_change
+from uring.raft_node.raft.messages import (
     AnyMessage,
     Append,
     AppendResponse,
@@ -24,9 +24,9 @@ from uring.raft.messages import (
     Vote,
     VoteResponse,
 )
-from uring.raft.progress import Progress
-from uring.raft.ready import Ready, StorageAppend, StorageApply
-from uring.raft.types import (
+from uring.raft_node.raft.progress import Progress
+from uring.raft_node.raft.ready import Ready, StorageAppend, StorageApply
+from uring.raft_node.raft.types import (
     ConfChangeKind,
     ConfState,
     Entry,

@@ -13,17 +13,17 @@ from tests.long.conformance.datadriven import Command, Directive, parse_command
 from tests.long.conformance.members import Member, SyncNode
 from tests.long.conformance.options import STUB, is_true, option
 from tests.long.conformance.output import Output
-from uring.raft.membership import decode_conf_change, encode_conf_change
-from uring.raft.messages import (
+from uring.raft_node.raft.membership import decode_conf_change, encode_conf_change
+from uring.raft_node.raft.messages import (
     AnyMessage,
     InstallSnapshot,
     StorageAppendResponse,
     StorageApplyResponse,
 )
-from uring.raft.settings import NO_LIMIT
-from uring.raft.step import RESPONSES
-from uring.raft.storage import Compacted
-from uring.raft.types import (
+from uring.raft_node.raft.settings import NO_LIMIT
+from uring.raft_node.raft.step import RESPONSES
+from uring.raft_node.raft.storage import Compacted
+from uring.raft_node.raft.types import (
     ConfChange,
     ConfChangeTransition,
     ConfState,

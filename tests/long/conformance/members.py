@@ -10,14 +10,14 @@ from typing import Any
 from msgspec.structs import replace
 
 from tests.support.memory_storage import MemoryStorage
-from uring.raft import step
-from uring.raft.membership import decode_conf_change
-from uring.raft.messages import AnyMessage
-from uring.raft.rawnode import RawNode
-from uring.raft.ready import Ready, StorageAppend, StorageApply
-from uring.raft.settings import RaftSettings
-from uring.raft.storage import Storage
-from uring.raft.types import Entry, EntryKind, Snapshot, SnapshotMeta
+from uring.raft_node.raft import step
+from uring.raft_node.raft.membership import decode_conf_change
+from uring.raft_node.raft.messages import AnyMessage
+from uring.raft_node.raft.rawnode import RawNode
+from uring.raft_node.raft.ready import Ready, StorageAppend, StorageApply
+from uring.raft_node.raft.settings import RaftSettings
+from uring.raft_node.raft.storage import Storage
+from uring.raft_node.raft.types import Entry, EntryKind, Snapshot, SnapshotMeta
 
 
 class HistoryStorage(MemoryStorage):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from uring.raft.settings import NO_LIMIT, RaftSettings
+from uring.raft_node.raft.settings import NO_LIMIT, RaftSettings
 
 STUB = RaftSettings(
     node_id=1,

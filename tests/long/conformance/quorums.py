@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from tests.long.conformance.datadriven import Command, Directive
-from uring.raft import quorum
-from uring.raft.confchange import Configuration
+from uring.raft_node.raft import quorum
+from uring.raft_node.raft.confchange import Configuration
 
 
 class Quorums:

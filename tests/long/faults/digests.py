@@ -7,8 +7,8 @@ from contextlib import closing
 from tests.long.faults.nodes import Cluster
 from tests.support.waiting import TimedOut
 from uring.core.keyspace.state_machine import StateMachine
-from uring.store.directory import open_directory
-from uring.store.failures import DirectoryError, StoreFailed
+from uring.raft_node.store.directory import open_directory
+from uring.raft_node.store.failures import DirectoryError, StoreFailed
 
 ATTEMPTS = 5
 

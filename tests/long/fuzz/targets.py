@@ -51,15 +51,15 @@ from uring.core.keyspace.entry_encoding import encode as encode_proposal
 from uring.core.keyspace.records import CLIENT, new_record
 from uring.core.keyspace.state_machine import StateMachine
 from uring.errors import BadRequest
-from uring.node.members.member import MemberRecord, decode_member, encode_member
-from uring.peers import codec, messages
-from uring.peers.address import parse as parse_address
-from uring.peers.framing import FrameDecoder, FrameError, encode_frame
-from uring.peers.hello import OLDEST, Hello, HelloRefused, decode_hello, encode_hello
-from uring.raft import encoding
-from uring.raft import messages as raft
-from uring.raft.membership import decode_conf_change, encode_conf_change
-from uring.raft.types import (
+from uring.raft_node.members.member import MemberRecord, decode_member, encode_member
+from uring.raft_node.peers import codec, messages
+from uring.raft_node.peers.address import parse as parse_address
+from uring.raft_node.peers.framing import FrameDecoder, FrameError, encode_frame
+from uring.raft_node.peers.hello import OLDEST, Hello, HelloRefused, decode_hello, encode_hello
+from uring.raft_node.raft import encoding
+from uring.raft_node.raft import messages as raft
+from uring.raft_node.raft.membership import decode_conf_change, encode_conf_change
+from uring.raft_node.raft.types import (
     ConfChange,
     ConfChangeKind,
     ConfChangeSingle,
@@ -69,11 +69,11 @@ from uring.raft.types import (
     Snapshot,
     SnapshotMeta,
 )
-from uring.store import records
-from uring.store.failures import StoreDamaged
-from uring.store.identity import Identity
-from uring.store.journal import Position
-from uring.store.snapshots import SnapshotRejected, split_chunk
+from uring.raft_node.store import records
+from uring.raft_node.store.failures import StoreDamaged
+from uring.raft_node.store.identity import Identity
+from uring.raft_node.store.journal import Position
+from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
 
 T = TypeVar("T")
 LIMIT = 4096

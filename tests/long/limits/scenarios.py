@@ -21,7 +21,7 @@ from tests.support.programs import find
 from tests.support.requests import request
 from tests.support.waiting import wait_until
 from uring.core.keyspace.limits import DELETED_KEYS_MAX, LEASE_KEYS_MAX, TXN_CHANGES_MAX
-from uring.store.state_cache import CACHE_BYTES
+from uring.raft_node.store.state_cache import CACHE_BYTES
 
 MIB = 1 << 20
 PATIENCE_SECONDS = 300

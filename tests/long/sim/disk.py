@@ -22,7 +22,7 @@ Job = tuple[Callable[[], Any], Callable[[Any], None]]
 
 @define(eq=False)
 class SimDisk:
-    """Has the interface of ``uring.store.disk_thread.DiskThread``."""
+    """Has the interface of ``uring.raft_node.store.disk_thread.DiskThread``."""
 
     life: Life
     name: str

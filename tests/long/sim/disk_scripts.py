@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from attrs import define
 
 from tests.long.sim.script_runner import Script, ScriptRunner, add
-from uring.raft.messages import Append, Vote
-from uring.raft.types import Role
+from uring.raft_node.raft.messages import Append, Vote
+from uring.raft_node.raft.types import Role
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Host, Life

@@ -12,7 +12,7 @@ from tests.support.commands import get, put, single
 from uring.core.keyspace import leases
 from uring.core.keyspace.commands import Range
 from uring.errors import OutcomeUnknown, Overloaded, StillLearning, UringError
-from uring.raft.messages import TimeoutNow
+from uring.raft_node.raft.messages import TimeoutNow
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

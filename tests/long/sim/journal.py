@@ -10,8 +10,8 @@ from typing import Any
 
 from attrs import define, field
 
-from uring.raft.types import HardState
-from uring.store.journal import _HEAD
+from uring.raft_node.raft.types import HardState
+from uring.raft_node.store.journal import _HEAD
 
 SECTOR = 512
 

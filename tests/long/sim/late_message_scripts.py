@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 from attrs import evolve
 
 from tests.long.sim.script_runner import Condition, Play, Script, ScriptRunner, between, is_durable
-from uring.peers.messages import Forward, SnapshotChunk
-from uring.raft.messages import (
+from uring.raft_node.peers.messages import Forward, SnapshotChunk
+from uring.raft_node.raft.messages import (
     Append,
     AppendResponse,
     Heartbeat,

@@ -7,7 +7,7 @@ from random import Random
 from tests.long.sim.script_runner import Play, Script, ScriptRunner, between
 from tests.support.commands import single
 from uring.core.keyspace.commands import Grant, Lease
-from uring.raft.messages import Append
+from uring.raft_node.raft.messages import Append
 
 SECONDS = 1.0
 """The length of the leases."""

@@ -25,7 +25,7 @@ from uring.core.keyspace.commands import (
 )
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.errors import UringError
-from uring.node.requests import command_batches as proposals
+from uring.raft_node.requests import command_batches as proposals
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -16,8 +16,8 @@ from typing import Any
 from attrs import define, field
 
 from tests.long.sim.values import ValueFiles
-from uring.store import value_log
-from uring.store.records import APPENDED, APPENDED_END, DATA, DATA_END
+from uring.raft_node.store import value_log
+from uring.raft_node.store.records import APPENDED, APPENDED_END, DATA, DATA_END
 
 Write = tuple[bytes, bytes | None]
 

@@ -15,12 +15,12 @@ from uring.core.keyspace import history as records
 from uring.core.keyspace.work_budget import Budget
 from uring.core.ring import handoffs
 from uring.core.watch import hub, large_batches, recent_changes
-from uring.node import applier, outgoing_messages, snapshot_transfer
-from uring.node.maintenance import lease_expiry
-from uring.node.maintenance import log_compaction as compaction
-from uring.node.requests import command_batches as proposals
-from uring.node.requests import queries
-from uring.store import database, state, value_log
+from uring.raft_node import applier, outgoing_messages, snapshot_transfer
+from uring.raft_node.maintenance import lease_expiry
+from uring.raft_node.maintenance import log_compaction as compaction
+from uring.raft_node.requests import command_batches as proposals
+from uring.raft_node.requests import queries
+from uring.raft_node.store import database, state, value_log
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""

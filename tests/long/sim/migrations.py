@@ -37,7 +37,7 @@ from uring.core.keyspace.commands import Put, RaiseCounters
 from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.keyspace.successor_revision import EPOCH, clock_revision
 from uring.errors import UringError
-from uring.node.backup.backup_file import BackupReader
+from uring.raft_node.backup.backup_file import BackupReader
 from uring.server import new_cluster, recover, restore
 
 KIND = "migration"

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 from attrs import define, field
 
-from uring.peers.codec import decode_messages, encode_messages
-from uring.peers.hello import NEWEST, OLDEST, Hello
-from uring.peers.messages import Forward
+from uring.raft_node.peers.codec import decode_messages, encode_messages
+from uring.raft_node.peers.hello import NEWEST, OLDEST, Hello
+from uring.raft_node.peers.messages import Forward
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life
@@ -23,7 +23,7 @@ CODEC_SHARE = 0.25
 
 @define(eq=False)
 class SimMesh:
-    """Has the interface of ``uring.peers.mesh.Mesh`` that a node uses."""
+    """Has the interface of ``uring.raft_node.peers.mesh.Mesh`` that a node uses."""
 
     life: Life
     members: dict[int, str] = field(factory=dict)

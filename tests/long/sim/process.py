@@ -18,13 +18,13 @@ from tests.long.sim.properties import Violation
 from tests.long.sim.replicas import WatchedNode, WatchedStateMachine
 from tests.long.sim.stores import Crashed, Files, open_files
 from uring.core.partitions.keeper import Keeper
-from uring.node.context import Context
-from uring.node.fail_stop import ProgramTooOld
-from uring.node.members.cluster_version import VERSION
-from uring.node.settings import NodeSettings
-from uring.raft.rawnode import RawNode
-from uring.raft.settings import RaftSettings
-from uring.store.failures import DirectoryError, StoreFailed
+from uring.raft_node.context import Context
+from uring.raft_node.fail_stop import ProgramTooOld
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.raft.rawnode import RawNode
+from uring.raft_node.raft.settings import RaftSettings
+from uring.raft_node.settings import NodeSettings
+from uring.raft_node.store.failures import DirectoryError, StoreFailed
 
 if TYPE_CHECKING:
     from tests.long.sim.world import World

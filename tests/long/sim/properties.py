@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from attrs import define, field
 
 from uring.errors import UringError
-from uring.raft.messages import AppendResponse, Heartbeat, VoteResponse
-from uring.raft.types import ConfState, Entry, HardState, Role
-from uring.store.records import COVERED, Covered, decode
-from uring.store.snapshots import DATABASE
+from uring.raft_node.raft.messages import AppendResponse, Heartbeat, VoteResponse
+from uring.raft_node.raft.types import ConfState, Entry, HardState, Role
+from uring.raft_node.store.records import COVERED, Covered, decode
+from uring.raft_node.store.snapshots import DATABASE
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Host, Life

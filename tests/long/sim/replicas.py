@@ -18,13 +18,13 @@ from uring.core.keyspace.entry_encoding import decode
 from uring.core.keyspace.history import compacted_keys
 from uring.core.keyspace.records import CLIENT
 from uring.core.keyspace.state_machine import Applied, StateMachine
-from uring.node.applier import Outcomes
-from uring.node.context import Context
-from uring.node.node import Node
-from uring.raft.types import ConfState, Entry, EntryKind
-from uring.store.records import APPENDED_END, DATA
-from uring.store.state import StateStore
-from uring.store.value_log import resolve
+from uring.raft_node.applier import Outcomes
+from uring.raft_node.context import Context
+from uring.raft_node.node import Node
+from uring.raft_node.raft.types import ConfState, Entry, EntryKind
+from uring.raft_node.store.records import APPENDED_END, DATA
+from uring.raft_node.store.state import StateStore
+from uring.raft_node.store.value_log import resolve
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -20,8 +20,8 @@ from tests.long.sim.script_runner import (
     own_is_durable,
     remove,
 )
-from uring.raft.messages import Append, AppendResponse, Heartbeat, Vote
-from uring.raft.types import EntryKind
+from uring.raft_node.raft.messages import Append, AppendResponse, Heartbeat, Vote
+from uring.raft_node.raft.types import EntryKind
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -26,18 +26,18 @@ from attrs import define, field, frozen
 from tests.long.sim.journal import DurableLog, JournalFiles, JournalOs
 from tests.long.sim.leveldb import Database, DatabaseFiles
 from tests.long.sim.values import ValueOs, ValuePath
-from uring.store import database as database_module
-from uring.store import directory as directory_module
-from uring.store import journal as journal_module
-from uring.store import leveldb as leveldb_module
-from uring.store import overlay as overlay_module
-from uring.store import snapshots as snapshots_module
-from uring.store import tombstones
-from uring.store import value_log as value_log_module
-from uring.store.directory import DataDirectory, _open, explained
-from uring.store.leveldb_binding import plyvel
-from uring.store.log import WINDOW_BYTES
-from uring.store.snapshots import DATABASE
+from uring.raft_node.store import database as database_module
+from uring.raft_node.store import directory as directory_module
+from uring.raft_node.store import journal as journal_module
+from uring.raft_node.store import leveldb as leveldb_module
+from uring.raft_node.store import overlay as overlay_module
+from uring.raft_node.store import snapshots as snapshots_module
+from uring.raft_node.store import tombstones
+from uring.raft_node.store import value_log as value_log_module
+from uring.raft_node.store.directory import DataDirectory, _open, explained
+from uring.raft_node.store.leveldb_binding import plyvel
+from uring.raft_node.store.log import WINDOW_BYTES
+from uring.raft_node.store.snapshots import DATABASE
 
 Rename = Callable[[dict[str, Any]], None]
 """Changes the names in a directory."""

@@ -9,11 +9,11 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
+from tests.raft_node.store.base import commit, run, write
 from tests.selection import slow
-from tests.store.base import commit, run, write
-from uring.raft.types import HardState
-from uring.store.directory import DataDirectory
-from uring.store.state import StateStore
+from uring.raft_node.raft.types import HardState
+from uring.raft_node.store.directory import DataDirectory
+from uring.raft_node.store.state import StateStore
 
 OLD = {b"both": b"old", b"only old": b"1"}
 NEW = {b"both": b"new", b"only new": b"2", b"large": b"3" * 9000}

@@ -16,7 +16,7 @@ from tests.long.sim.bugs import BUGS, LAYER_BUGS, find, planted
 from tests.long.sim.runs import simulate
 from tests.long.sim.world import Options
 from tests.selection import slow
-from uring.node.engine import NodeEngine
+from uring.raft_node.engine import NodeEngine
 
 QUICK_BUGS = {
     "acknowledged before the sync": 0,

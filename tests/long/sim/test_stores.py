@@ -21,14 +21,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.bugs import planted
 from tests.long.sim.stores import Crashed, Files, open_files, simulated_files
+from tests.raft_node.store.base import entry, merge, sync, write
 from tests.selection import slow
-from tests.store.base import entry, merge, sync, write
-from uring.raft.types import Entry, HardState
-from uring.store import state_writer, value_log
-from uring.store.directory import DataDirectory
-from uring.store.failures import DirectoryError, StoreDamaged
-from uring.store.journal import PAGE, JournalFull
-from uring.store.leveldb import flush
+from uring.raft_node.raft.types import Entry, HardState
+from uring.raft_node.store import state_writer, value_log
+from uring.raft_node.store.directory import DataDirectory
+from uring.raft_node.store.failures import DirectoryError, StoreDamaged
+from uring.raft_node.store.journal import PAGE, JournalFull
+from uring.raft_node.store.leveldb import flush
 
 BIG = 1 << 40
 KEYS = st.sampled_from((b"a", b"b", b"d"))

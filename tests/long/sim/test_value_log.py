@@ -10,11 +10,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.long.sim.bugs import planted
 from tests.long.sim.stores import Files, open_files, simulated_files
+from tests.raft_node.store.base import merge, run, sync, write
 from tests.selection import slow
-from tests.store.base import merge, run, sync, write
-from uring.store import value_log
-from uring.store.failures import DirectoryError, StoreDamaged
-from uring.store.state import StateStore
+from uring.raft_node.store import value_log
+from uring.raft_node.store.failures import DirectoryError, StoreDamaged
+from uring.raft_node.store.state import StateStore
 
 ENTRIES, STEPS = 60, 40
 BUGS = (

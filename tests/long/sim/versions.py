@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
-from uring.node.members.cluster_version import VERSION
-from uring.node.members.member import decode_member
-from uring.raft.membership import decode_conf_change
-from uring.raft.types import Entry
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.members.member import decode_member
+from uring.raft_node.raft.membership import decode_conf_change
+from uring.raft_node.raft.types import Entry
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Host

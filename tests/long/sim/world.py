@@ -41,10 +41,10 @@ from tests.long.sim.tokens import Registrar, first_tokens
 from tests.long.sim.versions import Upgrade
 from tests.long.sim.watchers import Watcher
 from uring.core.keyspace.changes import Change
-from uring.node.members.member import MemberRecord, encode_member
-from uring.raft.encoding import seal
-from uring.raft.membership import encode_conf_change
-from uring.raft.types import (
+from uring.raft_node.members.member import MemberRecord, encode_member
+from uring.raft_node.raft.encoding import seal
+from uring.raft_node.raft.membership import encode_conf_change
+from uring.raft_node.raft.types import (
     ConfChange,
     ConfChangeKind,
     ConfChangeSingle,
@@ -52,8 +52,8 @@ from uring.raft.types import (
     EntryKind,
     HardState,
 )
-from uring.store.pending import PENDING_BYTES
-from uring.store.state_cache import CACHE_BYTES
+from uring.raft_node.store.pending import PENDING_BYTES
+from uring.raft_node.store.state_cache import CACHE_BYTES
 
 SPARES = 2
 EPOCH = 1_800_000_000.0

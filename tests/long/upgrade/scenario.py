@@ -19,8 +19,8 @@ from tests.support.programs import Program, environment_for
 from tests.support.waiting import TimedOut, until
 from uring.client import Client
 from uring.core.keyspace.state_machine import StateMachine
-from uring.node.members.cluster_version import VERSION
-from uring.store.directory import open_directory
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.store.directory import open_directory
 
 PATIENCE_SECONDS = 120
 KINDS = ("written", "seen", "owned")

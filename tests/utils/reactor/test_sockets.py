@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from contrib.certificates import Authority
 from tests.support.http import RawClient
-from uring.peers.tls import ClientTls, Files
+from uring.raft_node.peers.tls import ClientTls, Files
 from uring.utils.reactor.sockets import write_now
 
 WORD = b"a word in the clear"

@@ -19,10 +19,10 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult
 from uring.errors import Conflict, NotSupported, Unauthorized, Unavailable, UringError
-from uring.node.backup.backup_file import MAGIC, BackupDamaged, Manifest
-from uring.node.backup.directory import Draft
+from uring.raft_node.backup.backup_file import MAGIC, BackupDamaged, Manifest
+from uring.raft_node.backup.directory import Draft
+from uring.raft_node.store.failures import DirectoryError
 from uring.server import restore as restoring
-from uring.store.failures import DirectoryError
 
 MIB = 1024 * 1024
 RESERVE = 128 * MIB

@@ -12,7 +12,7 @@ from uring.cli.output import fields, local_time, show, show_text
 from uring.cli.parameter_types import UserPath
 from uring.cli.progress import progress_bar, warn
 from uring.cli.settings import Settings
-from uring.node.backup.contents import Contents, find_fuller, read_contents
+from uring.raft_node.backup.contents import Contents, find_fuller, read_contents
 from uring.server import restore as restoring
 from uring.utils.inputs.addresses import without_scheme
 

@@ -35,14 +35,14 @@ from uring.core.diagnosis.findings import (
     start_again,
 )
 from uring.core.diagnosis.procfs import Machine, Process, is_here
-from uring.node.monitoring.disk_probe import measure
-from uring.peers.address import advertised, format_address, listening, parse
+from uring.raft_node.monitoring.disk_probe import measure
+from uring.raft_node.peers.address import advertised, format_address, listening, parse
+from uring.raft_node.store.directory import LOCK, has_data
+from uring.raft_node.store.file_permissions import is_exposed
 from uring.server.options import Options, Settings
 from uring.server.security import secure
 from uring.server.start_command import twist_uring
 from uring.server.startup_checks import conversion_problem
-from uring.store.directory import LOCK, has_data
-from uring.store.file_permissions import is_exposed
 
 INODES_MIN = 100
 

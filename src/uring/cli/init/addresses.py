@@ -8,7 +8,7 @@ from typing import Self
 
 from attrs import frozen
 
-from uring.peers.address import ENDPOINT_KINDS, format_address
+from uring.raft_node.peers.address import ENDPOINT_KINDS, format_address
 
 DEFAULT_PORT = 8080
 _HOST_AND_PORT = re.compile(r"(?:\[([^\]]*)\]|([^:]*))(?::([0-9]{1,5}))?")

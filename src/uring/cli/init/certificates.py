@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from uring.peers.certificate_names import host_names
+from uring.raft_node.peers.certificate_names import host_names
 
 AUTHORITY_LIFETIME = timedelta(days=7300)
 NODE_LIFETIME = timedelta(days=365)

@@ -39,7 +39,7 @@ from uring.cli.init.atomic_writes import (
 )
 from uring.cli.init.certificates import KeyPair, issue, new_authority, renewed
 from uring.core.auth.tokens import digest, new_id_and_secret
-from uring.peers.certificate_names import host_names, node_name
+from uring.raft_node.peers.certificate_names import host_names, node_name
 from uring.utils.inputs.files import InputError, read_pem
 from uring.utils.inputs.toml_file import FOLDER, TomlFile
 

@@ -1,10 +1,10 @@
 """Leases: keys that are deleted when nobody renews their lease.
 
 The state contains no time.  A lease is a record of its length and of the number of its renewals in
-the log.  The leader measures the time (uring.node.maintenance.lease_expiry) and proposes the end.
+the log.  The leader measures the time (uring.raft_node.maintenance.lease_expiry) and proposes the end.
 The end names this number, so that a later renewal in the log wins.  It also names the leader's
 term, because a later leader may have confirmed renewals without the log
-(uring.node.requests.lease_renewals).
+(uring.raft_node.requests.lease_renewals).
 
 The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
 each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the

@@ -1,0 +1,65 @@
+"""What a backup file contains, and whether one beside it contains much more."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from attrs import frozen
+
+from uring.core.keyspace.records import CLIENT
+from uring.raft_node.backup.backup_file import BackupDamaged, BackupReader, Manifest
+from uring.raft_node.store.records import DATA
+from uring.raft_node.store.snapshots import SnapshotRejected, split_chunk
+
+
+@frozen
+class Contents:
+    path: Path
+    manifest: Manifest
+    keys: int
+    """The number of clients' keys, which include schedules and timers."""
+
+
+def read_contents(path: Path, progress: Callable[[int], None] = lambda size: None) -> Contents:
+    """Read and verify a whole backup.  Raises BackupDamaged, OSError."""
+    keys = 0
+    with path.open("rb") as file:
+        reader = BackupReader(file)
+        for chunk in reader.chunks():
+            try:
+                keys += sum(key.startswith(DATA + CLIENT) for key, _ in split_chunk(chunk))
+            except SnapshotRejected as problem:
+                raise BackupDamaged(f"the backup is damaged: {problem}") from None
+            progress(len(chunk))
+    return Contents(path, reader.manifest, keys)
+
+
+def find_fuller(backup: Contents) -> Contents | None:
+    """Return the newest backup in the same directory that has more than twice as many keys.
+
+    A cluster that was founded by accident is not always empty, because programs store their
+    schedules when they connect.  The backups of the same cluster count only if this one is empty.
+    """
+    compared = {backup.manifest.cluster} if backup.keys else set()
+    for path, manifest in sorted(_siblings(backup.path), key=lambda each: -each[1].taken):
+        if manifest.cluster in compared:
+            continue
+        with suppress(BackupDamaged, OSError):
+            other = read_contents(path)
+            if other.keys > 2 * backup.keys:
+                return other
+            if other.keys:  # backups can be large, so one for each cluster must do
+                compared.add(manifest.cluster)
+    return None
+
+
+def _siblings(path: Path) -> Iterator[tuple[Path, Manifest]]:
+    """Yield the readable backups beside ``path``, apart from those that are being written."""
+    with suppress(OSError):
+        for other in path.resolve().parent.iterdir():
+            with suppress(BackupDamaged, OSError):
+                if other.is_file() and not other.name.startswith("."):
+                    with other.open("rb") as file:
+                        yield other, BackupReader(file).manifest

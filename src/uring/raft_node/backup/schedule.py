@@ -1,0 +1,241 @@
+"""Periodic backups: a node with a --backup-dir backs up its own state.
+
+Each interval of the wall clock is divided among the members by their ids, so that two nodes do not
+make a backup at the same time.  A node that was down at its time makes the backup after its start.
+Failures are logged, published in the node's status, and retried; they never stop the node.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
+
+from attrs import define, field
+from twisted.internet import defer
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.task import LoopingCall
+from twisted.python.failure import Failure
+
+from uring.core.engine.metrics import BackupStatus, OtherCluster
+from uring.core.keyspace.successor_revision import clock_revision
+from uring.errors import UringError
+from uring.raft_node.backup.directory import Archive, ArchiveError, Kept
+from uring.raft_node.backup.streaming import PATIENCE_SECONDS, Backup
+from uring.raft_node.context import Context
+from uring.raft_node.interfaces import Thread
+
+CHECK_SECONDS = 1.0
+RETRY_SECONDS = 300.0
+"""The longest time until the next attempt after a failure, unless the interval is shorter."""
+FIRST_SECONDS = 30.0
+"""Nodes that start late for their backup begin after a random part of this time."""
+GRACE_SECONDS = 60.0
+"""The last backup is too old after two intervals and this time."""
+RESCAN_SECONDS = 60.0
+"""How often the directory is read while it has backups of an unrelated cluster."""
+VERIFY_BYTES_PER_SECOND = 1 << 20
+"""The slowest disk that can verify a backup without a timeout."""
+OTHER_CLUSTERS_MAX = 8
+"""The most clusters in the status, which is part of every health report."""
+_HANGS = "the disk of --backup-dir is not responding"
+
+T = TypeVar("T")
+
+
+@define(eq=False)
+class PeriodicBackups:
+    context: Context
+    begin_backup: Callable[[], Backup]
+    """See uring.core.engine.interface.Engine."""
+    archive: Callable[[str], Archive]
+    """Returns the archive for a cluster id."""
+    thread: Thread
+    """A thread for the archive alone, whose disk may be slow."""
+    interval: float
+    """Seconds between two backups."""
+    last: Kept | None = field(default=None, init=False)
+    _seconds: float = field(default=0.0, init=False)
+    _failure: str | None = field(default=None, init=False)
+    """Why the last attempt failed."""
+    _others: tuple[OtherCluster, ...] = field(default=(), init=False)
+    _timer: LoopingCall = field(init=False)
+    _attempt: Deferred[None] | None = field(default=None, init=False)
+    _jobs: int = field(default=0, init=False)
+    """Unfinished jobs of the thread, including those that have timed out."""
+    _since: float = field(default=0.0, init=False)
+    """Since when the node could make backups."""
+    _not_before: float = field(default=0.0, init=False)
+    _backoff: float = field(default=CHECK_SECONDS, init=False)
+    _rescan_at: float = field(default=math.inf, init=False)
+    _is_stopped: bool = field(default=False, init=False)
+
+    def start(self) -> None:
+        self._since = self.context.clock.seconds()
+        wait = self.context.chance() * min(FIRST_SECONDS, self.interval / 4)
+        self._not_before = self._since + wait
+        self._publish()
+        self._timer = LoopingCall(self._check)
+        self._timer.clock = self.context.clock
+        self._timer.start(CHECK_SECONDS, now=False)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        if self._timer.running:
+            self._timer.stop()
+        if self._attempt is not None:
+            self._attempt.cancel()
+
+    def _publish(self) -> None:
+        last = self.last
+        self.context.measures.backup = BackupStatus(
+            interval_seconds=self.interval,
+            last=None if last is None else last.name,
+            last_taken=None if last is None else last.taken,
+            last_bytes=None if last is None else last.bytes,
+            last_seconds=self._seconds,
+            problem=self._failure or self._overdue(),
+            other_clusters=self._others,
+        )
+
+    def _overdue(self) -> str | None:
+        """Say so if the last backup is too old without any failure, as on a very slow disk."""
+        running = self.context.clock.seconds() - self._since
+        age = running if self.last is None else self._wall() - self.last.taken
+        if running > GRACE_SECONDS and age > 2 * self.interval + GRACE_SECONDS:
+            return f"no backup was completed for {age:.0f} s; the interval is {self.interval:.0f} s"
+        return None
+
+    def _is_due(self) -> bool:
+        if self.last is None or self.last.taken > self._wall():  # the clock was set back
+            return True
+        return self.scheduled() > self.last.taken
+
+    def scheduled(self) -> float:
+        """Return the last scheduled time of this node, in whole seconds since 1970.
+
+        It is rounded down, as the times of the backups are, so that both can be compared.
+        """
+        members = sorted({*self.context.members, self.context.id})
+        share = members.index(self.context.id) / len(members)
+        turn = math.floor(self._wall() / self.interval - share)
+        return math.floor((turn + share) * self.interval)
+
+    def _wall(self) -> float:
+        return self.context.facts().get("wall_time", 0.0)
+
+    def _check(self) -> None:
+        cluster, now = self.context.directory.identity.cluster_id, self.context.clock.seconds()
+        if not cluster or not self.context.directory.state.applied_index:  # it is still joining
+            self._since = now
+            return
+        self._publish()
+        is_waiting = self._attempt is not None or now < self._not_before
+        if not is_waiting and (self._is_due() or now >= self._rescan_at):
+            self._attempt = Deferred.fromCoroutine(self._run(self.archive(cluster.hex())))
+            self._attempt.addBoth(self._ended)
+
+    def _ended(self, result: Failure | None) -> None:
+        self._attempt = None
+        if self._is_stopped:
+            return
+        if result is None:
+            self._failure, self._backoff = None, CHECK_SECONDS
+        else:
+            hangs = isinstance(result.value, CancelledError | defer.TimeoutError)
+            self._failure = _HANGS if hangs else result.getErrorMessage() or repr(result.value)
+            self.context.measures.backup_failures += 1
+            # The node itself refuses only for a short time, as during an election.
+            delay = 2 * self._backoff if isinstance(result.value, UringError) else RETRY_SECONDS
+            self._backoff = min(delay, self.interval, RETRY_SECONDS)
+            self._not_before = self.context.clock.seconds() + self._backoff
+            self.context.log.error("no backup was made: {reason}", reason=self._failure)
+        self._publish()
+
+    async def _run(self, archive: Archive) -> None:
+        if self._jobs:  # further ones would only queue up behind the one that hangs
+            raise ArchiveError(_HANGS)
+        kept, others = await self._in_thread(lambda: (archive.kept(), archive.other_clusters()))
+        self._note_others(others)
+        if self.last is None:
+            # Backups from the future do not count: the clock was wrong.
+            self.last = max((each for each in kept if each.taken <= self._wall()), default=None)
+        if self._is_due():
+            await self._back_up(archive)
+
+    def _note_others(self, newest: dict[str, Kept]) -> None:
+        """Record the other clusters in the directory, and log those that are new."""
+        context = self.context
+        if context.installing:  # its revision is about to change
+            return
+        # Only a restore or a recovery raises the revision to that of the clock.
+        revision = context.state_machine.revision(context.directory.state)
+        found = [
+            OtherCluster(cluster, kept.name, replaced=revision >= clock_revision(kept.taken))
+            for cluster, kept in newest.items()
+        ]
+        known = {each.cluster for each in self._others}
+        self._others = tuple(sorted(found, key=lambda each: each.replaced)[:OTHER_CLUSTERS_MAX])
+        for other in self._others:
+            if other.cluster not in known:
+                (context.log.info if other.replaced else context.log.warn)(
+                    "--backup-dir has backups of another cluster, {cluster}, which this one {verb} "
+                    "replaced by a restore or a recovery; the newest is {name}",
+                    cluster=other.cluster,
+                    verb="has" if other.replaced else "has not",
+                    name=other.last,
+                )
+        is_expected = all(each.replaced for each in found)
+        self._rescan_at = math.inf if is_expected else context.clock.seconds() + RESCAN_SECONDS
+
+    async def _back_up(self, archive: Archive) -> None:
+        began = self.context.clock.seconds()
+        draft = await self._in_thread(archive.begin)
+        try:
+            source, size = self.begin_backup(), 0
+            source.on_abort = self._abort
+            try:
+                while piece := await self._next_piece(source):
+                    await self._in_thread(partial(archive.write, draft, piece))
+                    size += len(piece)
+            finally:
+                source.close()
+            timeout = PATIENCE_SECONDS + size / VERIFY_BYTES_PER_SECOND
+            last, removed = await self._in_thread(partial(archive.finish, draft), timeout)
+        except Exception:
+            self.thread.submit(draft.discard, lambda result: None)
+            raise
+        self.last = last
+        self.context.measures.backups += 1
+        self._seconds = self.context.clock.seconds() - began
+        self.context.log.info(
+            "backup {name} is complete: {size} bytes in {seconds:.1f} s; {removed} removed",
+            name=last.name,
+            size=last.bytes,
+            seconds=self._seconds,
+            removed=len(removed),
+        )
+
+    def _abort(self) -> None:
+        if self._attempt is not None:
+            self._attempt.cancel()
+
+    async def _next_piece(self, source: Backup) -> bytes:
+        piece: Deferred[bytes | UringError] = Deferred()
+        source.next(piece.callback)
+        found = await piece
+        if isinstance(found, UringError):
+            raise found
+        return found
+
+    def _in_thread(self, work: Callable[[], T], timeout: float = PATIENCE_SECONDS) -> Deferred[T]:
+        done: Deferred[T] = Deferred()
+
+        def finished(result: Any) -> None:
+            self._jobs -= 1
+            done.callback(result)
+
+        self._jobs += 1
+        self.thread.submit(work, finished)
+        return done.addTimeout(timeout, self.context.clock)

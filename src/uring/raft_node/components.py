@@ -1,0 +1,176 @@
+"""Builds the components of a node, and joins them."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from uring.core.keyspace import history, leases
+from uring.core.keyspace.state_machine import RULES
+from uring.core.watch import Hub
+from uring.core.watch.recent_changes import History
+from uring.errors import Unavailable
+from uring.raft_node.applier import Applier, Outcomes
+from uring.raft_node.backup.streaming import Backups
+from uring.raft_node.context import Context
+from uring.raft_node.maintenance.disk_space import DiskSpace
+from uring.raft_node.maintenance.history_compaction import HistoryCompaction
+from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
+from uring.raft_node.maintenance.lease_revocation import LeaseEndings
+from uring.raft_node.maintenance.lease_times import LeaseTimes
+from uring.raft_node.maintenance.log_compaction import Compaction
+from uring.raft_node.maintenance.token_repair import TokenRepair
+from uring.raft_node.members.admission import Admission
+from uring.raft_node.members.cluster_version import ClusterVersion
+from uring.raft_node.members.membership import MembershipChanges
+from uring.raft_node.monitoring.health_reports import HealthReports
+from uring.raft_node.monitoring.timeline import Timeline
+from uring.raft_node.monitoring.timer_attempts import count_attempts
+from uring.raft_node.outgoing_messages import OutgoingMessages
+from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.budget_check import BudgetCheck
+from uring.raft_node.requests.command_batches import Proposals
+from uring.raft_node.requests.lease_renewals import Pacing, Renewals
+from uring.raft_node.requests.lease_ttl import RemainingLeaseTime
+from uring.raft_node.requests.linearizable_reads import LinearizableReads
+from uring.raft_node.requests.proposer import Proposer
+from uring.raft_node.requests.queries import QueryRunner
+from uring.raft_node.snapshot_transfer import SnapshotTransfers
+from uring.raft_node.store.view import StateView
+
+
+class Components:
+    """Builds the components, and passes the outcomes of applied entries to them."""
+
+    def __init__(self, context: Context) -> None:
+        settings, directory = context.settings, context.directory
+        clock, state = context.clock, directory.state
+        now = clock.seconds()
+        self.context = context
+        life = directory.identity.life
+        self.queries = QueryRunner(context)
+        self.proposals = Proposals(
+            settings,
+            life,
+            clock.seconds,
+            context.measures,
+            version=lambda: min(state.cluster_version, RULES),
+            has_room=lambda: state.has_room,
+            complete=self.queries.complete,
+        )
+        self.reads = LinearizableReads(settings, life)
+        self._load_tokens()
+        self.cluster_version = ClusterVersion(context)
+        self.admission = Admission(context, self.cluster_version)
+        self.serving = ServingStatus(
+            context, self.admission, self.reads, self.proposals, self._end_requests
+        )
+        self.membership = MembershipChanges(
+            context, self.admission, self.cluster_version, self.serving
+        )
+        self.hub = Hub(
+            clock=clock,
+            history=History(context.state_machine.revision(state), history.oldest(state)),
+            submit=context.reader.submit,
+            open_view=self._open_view,
+            read=self.queries.read,
+            refusal=self.serving.refusal,
+            guarded=context.runner.guard,
+        )
+        self.leases = LeaseExpiry(
+            partial(leases.list_all, state),
+            self.proposals.add,
+            step=2 * settings.tick,
+            count_keys=partial(leases.count_keys, state),
+            has_room=lambda: state.has_room,
+            cluster_version=lambda: state.cluster_version,
+        )
+        self.renewals = Renewals(
+            context, self.serving, self.leases, self.proposals, Pacing(settings.tick)
+        )
+        self.lease_endings = LeaseEndings(state, clock.seconds, settings.request_timeout)
+        self.budget_check = BudgetCheck(context)
+        self.token_repair = TokenRepair(context, self.proposals.add)
+        self.lease_times = LeaseTimes(now)
+        self.lease_time = RemainingLeaseTime(context, self.serving, self.leases, self.lease_times)
+        self.backups = Backups(context)
+        self.transfers = SnapshotTransfers(context)
+        self.compaction = Compaction(context, self.transfers)
+        self.space = DiskSpace(context, self.compaction.release_space)
+        self.timeline = Timeline(settings.node_id, now)
+        self.health = HealthReports(
+            context, self.serving, self.proposals, self.timeline, self.space, self.hub
+        )
+        self.history_compaction = HistoryCompaction(
+            context, self.queries, self.proposals.add, self.health.least_spare_bytes
+        )
+        self.applier = Applier(context, self.cluster_version)
+        self.outgoing = OutgoingMessages(clock, context.send, context.runner.guard)
+        self.proposer = Proposer(context, self.proposals, self.serving, self.outgoing)
+
+    def _open_view(self) -> StateView | None:
+        """Return a view of the state; None while it is replaced, or once its store has failed."""
+        if self.context.installing or self.context.directory.failed:
+            return None
+        return self.context.directory.state.view()
+
+    def _load_tokens(self) -> None:
+        """Read the tokens from the state, and check the waiting requests against them."""
+        access = self.context.access
+        state = self.context.directory.state
+        access.load(state, partial(history.record_before, state))
+        self.proposals.tokens_changed(access.revision)
+        self.reads.tokens_changed()
+
+    def _tokens_changed(self) -> None:
+        self.renewals.propose_all()  # first, so that they are checked with the queued commands
+        self._load_tokens()
+
+    def _end_requests(self, problem: Unavailable) -> None:
+        """End all requests, because this node is no longer a member."""
+        self.hub.end(problem, local=True)
+        self.reads.fail(problem)
+        self.renewals.propose_all()
+        self.proposals.fail_queued(problem)
+        self.backups.end_all(problem)
+
+    def on_applied(self, outcomes: Outcomes) -> None:
+        """Take the outcomes of one transaction of the state."""
+        context, measures, auth_changed = self.context, self.context.measures, False
+        for applied in outcomes.applied:
+            auth_changed = auth_changed or applied.auth_changed
+            measures.commands += len(applied.results or ())
+            if applied.leases:
+                self.leases.on_applied(applied.leases)
+                now, is_current = context.clock.seconds(), self.serving.is_current()
+                self.lease_times.applied(now, is_current, applied.leases, applied.events)
+        if self.serving.has_caught_up():  # the entries before that have attempts of the past
+            for applied in outcomes.applied:
+                count_attempts(measures.timers, applied.events)
+        if outcomes.conf_changes:
+            self.admission.check_connections()
+            self.health.send_soon()  # a removed node may be disconnected before it knows
+        if auth_changed:
+            self._tokens_changed()
+        for response in outcomes.responses:
+            context.raft.step(response)
+        measures.apply.observe(context.clock.seconds() - outcomes.began)
+        measures.entries += len(outcomes.entries)
+        for applied in outcomes.applied:
+            self.proposals.resolve(applied)
+        self.hub.publish(outcomes.applied)
+        for event in outcomes.conf_changes:
+            self.hub.publish_local(event)
+        self.compaction.start_if_needed(outcomes.is_heavy)
+
+    def on_state_replaced(self) -> None:
+        """Follow a snapshot that has replaced the state, before the log begins after it."""
+        context, state = self.context, self.context.directory.state
+        self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))
+        self.lease_times.reset(context.clock.seconds())
+        self._tokens_changed()
+
+    def on_installed(self) -> None:
+        """Follow a snapshot when the log begins after it."""
+        self.admission.load()
+        self.cluster_version.check()
+        self.context.mesh.set_members(self.context.addresses())

@@ -1,0 +1,398 @@
+"""The implementation of :class:`uring.core.engine.interface.Engine`: the requests of the APIs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, TypeVar, cast
+
+import msgspec
+from attrs import define, field
+from twisted.internet.defer import Deferred, DeferredLock, fail
+
+from uring.core.auth.permissions import Permission
+from uring.core.auth.tokens import Access
+from uring.core.engine.callbacks import Check, Done, one_by_one, with_refusals
+from uring.core.engine.interface import Position
+from uring.core.engine.metrics import BackupStatus, Measures
+from uring.core.keyspace import idempotency, keys, leases
+from uring.core.keyspace.commands import (
+    RAISE_COUNTERS_VERSION,
+    Call,
+    Command,
+    GetLease,
+    Grant,
+    KeepAlive,
+    Once,
+    Query,
+    RaiseCounters,
+    Range,
+    Revoke,
+    RevokeWithin,
+    Stamped,
+    Txn,
+    unwrapped,
+    without_stamp,
+)
+from uring.core.keyspace.records import KeyValue
+from uring.core.keyspace.state import Readable
+from uring.core.keyspace.state_machine import RULES
+from uring.core.keyspace.txn_validation import only_reads
+from uring.core.watch import Sink, Subscription, Watch
+from uring.errors import Unavailable, UringError
+from uring.raft_node.backup.streaming import Backup
+from uring.raft_node.components import Components
+from uring.raft_node.context import Context
+from uring.raft_node.members import join_history
+from uring.raft_node.members.membership import Action
+from uring.raft_node.monitoring.disk_probe import DiskProbe
+from uring.raft_node.peers.hello import NEWEST, OLDEST
+
+T = TypeVar("T")
+STOPPING = "the node is stopping; ask another node"
+
+
+def _as_query(command: Command) -> Txn | None:
+    """Return the transaction in ``command`` if it only reads.  Repeating it does no harm."""
+    txn = command.command if type(command) is Stamped or type(command) is Once else command
+    return txn if type(txn) is Txn and only_reads(txn) else None
+
+
+@define(eq=False)
+class NodeEngine:
+    node: Components
+    context: Context
+    warnings: Callable[[float], dict[str, Any]]
+    probe: DiskProbe | None
+    is_stopping: bool = field(default=False, init=False)
+    """Whether new commands are refused, because the node stops when the others are answered."""
+    access: Access = field(init=False)
+    measures: Measures = field(init=False)
+    locks: dict[str, DeferredLock] = field(factory=dict, init=False)
+    followed_queues: dict[bytes, Any] = field(factory=dict, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.access, self.measures = self.context.access, self.context.measures
+
+    def require(self, permission: Permission) -> None:
+        """See Engine.  The node itself needs no token."""
+
+    def submit(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
+        if self.node.cluster_version.current < idempotency.STAMPS_VERSION:
+            has_stamp = any(getattr(each, "stamp", 0) for each in commands)
+            if has_stamp and (problem := self.node.serving.refusal()):
+                done([problem] * len(commands))  # the cluster version may be higher by now
+                return
+            commands = list(map(without_stamp, commands))
+        kinds = set(map(type, map(unwrapped, commands)))
+        if Txn in kinds and any(map(_as_query, commands)):
+            self._submit_apart(commands, done, check, client)
+            return
+        if RevokeWithin in kinds and self.node.cluster_version.current == 1:
+            self._revoke_after_reading(commands, done, check, client)
+            return
+        if Revoke in kinds or RevokeWithin in kinds:
+            done = self.node.lease_endings.after_last_key(done)
+        problems = self._refusals(commands)
+        if problems and any(problems):
+            done = with_refusals(problems, done)
+            pairs = zip(commands, problems, strict=True)
+            commands = [command for command, problem in pairs if not problem]
+            if not commands:
+                done(())
+                return
+        version = self.node.cluster_version.current
+        if Grant in kinds and version >= RAISE_COUNTERS_VERSION:
+            self._skip_reserved_lease_ids(commands, client or done)
+        if kinds == {KeepAlive} and version >= leases.UNLOGGED_RENEWALS_VERSION:
+            self.node.renewals.add(cast("Sequence[KeepAlive]", commands), done, check, client)
+        else:
+            self.node.proposals.add(commands, done, check, client)
+            self.context.schedule_turn()
+
+    def _skip_reserved_lease_ids(self, commands: Sequence[Command], client: object) -> None:
+        """Raise the counter of lease IDs before the first command that takes an ID from it."""
+        takes_id = any(type(each) is Grant and not each.id for each in map(unwrapped, commands))
+        if takes_id and leases.last_id(self.context.directory.state) < leases.RESERVED_IDS:
+            skip = RaiseCounters(0, leases.RESERVED_IDS)
+            self.node.proposals.add([skip], lambda results: None, None, client)
+
+    def _refusals(self, commands: Sequence[Command]) -> Sequence[UringError | None]:
+        """Return for each command why it must not be proposed, or nothing if all can be."""
+        leader = self.context.raft.leader_id
+        problems: Sequence[UringError | None] = ()
+        if self.is_stopping or not self.context.runner.is_running:
+            problems = [self._stopped()] * len(commands)
+        elif not self.node.serving.has_leader:
+            problems = [self.node.serving.unavailable()] * len(commands)
+        elif self.node.space.low:
+            problems = [self.node.space.refusal(each, leader) for each in commands]
+        if self.node.cluster_version.current < RULES:
+            pairs = zip(commands, problems or [None] * len(commands), strict=True)
+            problems = [
+                problem or self.node.cluster_version.too_new(each) for each, problem in pairs
+            ]
+        if self.node.cluster_version.current == 1:
+            pairs = zip(commands, problems, strict=True)
+            problems = [problem or self.node.budget_check.refusal(each) for each, problem in pairs]
+        return problems
+
+    def _submit_apart(
+        self, commands: Sequence[Command], done: Done, check: Check | None, client: object
+    ) -> None:
+        """Answer the transactions that only read as queries, and propose the other commands."""
+
+        def ask(one: Sequence[Command], answer: Done) -> None:
+            query = _as_query(one[0])
+            if query is None:
+                self.submit(one, answer, check, client or done)
+            else:
+                self.query((query,), answer, check=check)
+
+        one_by_one(ask, commands, done)
+
+    def _revoke_after_reading(
+        self, commands: Sequence[Command], done: Done, check: Check | None, client: object
+    ) -> None:
+        """Read the keys of the leases here, because cluster version 1 has no RevokeWithin."""
+        revocations = [each for each in commands if type(each) is RevokeWithin]
+
+        def on_leases(answers: Sequence[Any]) -> None:
+            refusals: dict[Command, Any] = {
+                each: leases.other_keys(found[1], each.prefixes) if type(found) is tuple else found
+                for each, found in zip(revocations, answers, strict=True)
+            }
+            problems = [refusals.get(each) for each in commands]
+            allowed = [
+                Revoke(each.lease) if type(each) is RevokeWithin else each
+                for each in commands
+                if not refusals.get(each)
+            ]
+            if allowed:
+                self.submit(allowed, with_refusals(problems, done), check, client)
+            else:
+                done(problems)
+
+        self.query([GetLease(each.lease) for each in revocations], on_leases)
+
+    def query(
+        self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
+    ) -> None:
+        """See Engine.  A stale read is linearizable, too, while the state here may be too old."""
+        context = self.context
+        if not context.runner.is_running:
+            done([self._stopped()] * len(queries))
+        elif stale and self.node.serving.is_current():
+            self.node.queries.run(queries, done, check)
+        elif not self.node.serving.has_leader:
+            done([self.node.serving.unavailable()] * len(queries))
+        else:
+            self.node.reads.add(queries, done, context.clock.seconds(), check)
+            context.schedule_turn()
+
+    def stamp(self) -> int | None:
+        has_stamps = self.node.cluster_version.current >= idempotency.STAMPS_VERSION
+        return idempotency.stamp(self._own_state()) if has_stamps else None
+
+    def is_finished(self, call: Call) -> bool:
+        return idempotency.is_finished(self._own_state(), call)
+
+    def peek(self, query: Range) -> tuple[KeyValue, ...]:
+        return keys.read(self._own_state(), query, 0).items
+
+    def compute(self, work: Callable[[], T]) -> Deferred[T]:
+        if not self.context.runner.is_running:
+            return fail(self._stopped())
+        return self.node.queries.compute(work)
+
+    def watch(self, watch: Watch, sink: Sink) -> Subscription:
+        self._check_running()
+        problem = self.node.serving.refusal()
+        if problem is not None and (watch.prefix or not self.is_member):
+            raise problem
+        return self.node.hub.subscribe(watch, sink)
+
+    def begin_backup(self, stale: bool = False) -> Backup:
+        self._check_running()
+        stale = stale and self.is_member and not (self.access.required or self.context.installing)
+        problem = self.node.serving.refusal()
+        if problem is not None and not stale:
+            raise problem
+        backup = self.node.backups.begin()
+        backup.needs_quorum = not stale
+        return backup
+
+    def _own_state(self) -> Readable:
+        self._check_running()
+        if self.context.directory.failed:  # the next tick stops the node
+            raise self._stopped()
+        if self.context.installing:
+            raise self.node.serving.unavailable()
+        return self.context.directory.state
+
+    def _stopped(self) -> Unavailable:
+        return Unavailable(self.context.faults.get("diverged", STOPPING))
+
+    def _check_running(self) -> None:
+        if not self.context.runner.is_running:
+            raise self._stopped()
+
+    # -- whether the node serves clients ---------------------------------------------------------
+
+    @property
+    def is_remote(self) -> bool:
+        return False
+
+    @property
+    def is_member(self) -> bool:
+        return self.node.serving.is_member
+
+    def position(self) -> Position:
+        context, history = self.context, self.node.hub.history
+        cluster = context.directory.identity.cluster_id
+        return Position(cluster, context.id, context.raft.term, history.last, history.floor or 1)
+
+    def is_current(self, elections: int = 1) -> bool:
+        return self.node.serving.is_current(elections)
+
+    def catch_up(self) -> Deferred[None]:
+        if not self.context.runner.is_running:
+            return fail(self._stopped())
+        return self.node.serving.catch_up()
+
+    # -- members ---------------------------------------------------------------------------------
+
+    def members(self) -> dict[int, str]:
+        return self.context.addresses()
+
+    def joins(self) -> dict[int, int]:
+        return join_history.load(self._own_state())
+
+    def add_member(
+        self, node_id: int, address: str | None, as_learner: bool = False, call: Call | None = None
+    ) -> Deferred[None]:
+        action: Action = "add-learner" if as_learner else "add"
+        return self._change_members(action, node_id, address or "", call)
+
+    def remove_member(
+        self, node_id: int, force: bool = False, call: Call | None = None
+    ) -> Deferred[None]:
+        return self._change_members("remove-forced" if force else "remove", node_id, "", call)
+
+    def _change_members(
+        self, action: Action, node_id: int, address: str, call: Call | None
+    ) -> Deferred[None]:
+        """Request a change when this node knows all earlier ones.
+
+        The result may be cancelled, such as when the client disconnects; the request goes on.
+        """
+        request = partial(self.node.membership.request, action, node_id, address, call)
+        changed: Deferred[None] = Deferred()
+        self.catch_up().addCallback(lambda _: request()).addBoth(changed.callback)
+        return changed
+
+    def transfer_leadership(self, node_id: int, call: Call | None = None) -> Deferred[None]:
+        return self.node.membership.request("transfer", node_id, call=call)
+
+    # -- information -----------------------------------------------------------------------------
+
+    def status(self) -> dict[str, Any]:
+        node, context, version = self.node, self.context, self.node.cluster_version
+        raft, log, settings = context.raft, context.directory.log, context.settings
+        conf, leader, addresses = raft.conf_state, raft.leader_id, context.addresses()
+        waits_for = version.waits_for(sorted({*conf.voters, *conf.learners}))
+        return {
+            "id": context.id,
+            "role": node.serving.role(),
+            "unavailable": str(context.faults.get("diverged") or node.serving.refusal() or "")
+            or None,
+            "ask": node.admission.addresses_to_ask(),
+            "term": raft.term,
+            "leader": leader or None,
+            "leader_address": addresses.get(leader),
+            "last_index": log.last_index(),
+            "first_index": log.first_index(),
+            "commit_index": raft.commit,
+            "applied_index": context.directory.state.applied_index,
+            "revision": node.hub.history.next - 1,
+            "oldest_revision": node.hub.history.floor or 1,
+            "members": [
+                {
+                    "id": node_id,
+                    "address": addresses.get(node_id, ""),
+                    "voter": node_id in conf.voters,
+                    "cluster_version": version.supported_by(node_id),
+                    "feature_level": version.supported_by(node_id),
+                }
+                for node_id in sorted({*conf.voters, *conf.learners, *conf.voters_outgoing})
+            ],
+            "cluster_version": version.current,
+            "cluster_version_supported": version.supported,
+            "cluster_version_waits_for": waits_for,
+            # The names of the same fields in earlier releases.
+            "feature_level": version.current,
+            "feature_level_supported": version.supported,
+            "feature_level_waits_for": waits_for,
+            "protocol_versions": [OLDEST, NEWEST],
+            "cluster_name": settings.cluster_name or None,
+            "cluster": context.directory.identity.cluster_id.hex() or None,
+            "instance": context.directory.identity.instance_id.hex(),
+            "host": settings.host,
+            "data_dir": settings.data_dir,
+            "command": settings.command,
+            "connected": sorted(context.mesh.connected()),
+            "connected_clusters": node.admission.connected_clusters(),
+            "peer_problems": context.mesh.problems(),
+            "faults": sorted(context.faults.values()),
+            "fault_codes": sorted(context.faults),
+            "reactor_delay_max_ms": round(context.measures.recent_delays.largest * 1000, 1),
+            "version": settings.version,
+            "backup": msgspec.to_builtins(context.measures.backup),
+        }
+
+    def gauges(self) -> dict[str, float]:
+        facts, backup = self.context.facts(), self.context.measures.backup or BackupStatus(0)
+        database = self.context.directory.state.database
+        return {
+            "journal_bytes": self.context.directory.log.journal.used,
+            "log_bytes": self.context.directory.log.kept_bytes,
+            "database_bytes": database.size() + sum(file.size for file in database.files),
+            "waiting_commands": self.node.proposals.waiting,
+            "waiting_bytes": self.node.proposals.waiting_bytes,
+            "waiting_reads": self.node.reads.waiting + self.node.renewals.waiting,
+            "leases": self.node.leases.measured,
+            "backup_last_timestamp_seconds": backup.last_taken or 0,
+            "backup_last_bytes": backup.last_bytes or 0,
+            "backup_last_duration_seconds": backup.last_seconds,
+            "backup_interval_seconds": backup.interval_seconds,
+            "backup_foreign_clusters": sum(not each.replaced for each in backup.other_clusters),
+            "disk_free_bytes": facts.get("disk_free", -1),
+            "uptime_seconds": facts.get("uptime", 0),
+            "reactor_delay_max_seconds": self.context.measures.recent_delays.largest,
+        }
+
+    def cluster(self) -> list[dict[str, Any]]:
+        return self.node.health.cluster()
+
+    def history(self, last: float) -> dict[str, Any]:
+        return self.node.timeline.shown(self.context.clock.seconds(), last)
+
+    def held_since(self, lease: int, lock: bytes | None) -> tuple[float, bool]:
+        since = self.node.lease_times.since(lease, lock)
+        return self.context.clock.seconds() - since.at, since.is_exact
+
+    def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
+        if not self.context.runner.is_running:
+            return fail(self._stopped())
+        return self.node.lease_time.seconds_left(lease)
+
+    def probe_disk(self) -> Deferred[dict[str, Any]]:
+        if self.probe is None or not self.context.runner.is_running:
+            return fail(self._stopped())
+        return self.probe.ask()

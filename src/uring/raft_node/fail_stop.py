@@ -1,0 +1,82 @@
+"""Running the work of a node: a failure stops the node for good, as its state may be wrong."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from operator import attrgetter
+from typing import Any
+
+from attrs import Factory, define, field
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from uring.raft_node.interfaces import Thread
+from uring.raft_node.raft.invariants import LogDiverged
+from uring.raft_node.store.disk_thread import Job
+from uring.raft_node.store.failures import StoreFailed
+
+DISK_REMEDY = (
+    "check that the disk of the data directory is mounted, has space and works, and start the node "
+    'again; if its data is gone, see "A member that lost its disk" in docs/operations/members.md'
+)
+
+
+class ProgramTooOld(ValueError):
+    """The cluster version is higher than this program supports.  No traceback is logged."""
+
+    stops_node = True
+
+
+@define(eq=False)
+class Runner:
+    fail_stop: Callable[[str], None]
+    """Ends the process.  The argument is the reason."""
+    log: Logger = field(factory=lambda: Logger(namespace="uring.node"))
+    is_running: bool = field(default=False, init=False)
+    on_diverged: Callable[[str], None] = field(
+        default=Factory(attrgetter("fail_stop"), takes_self=True), init=False
+    )
+    """Is called in place of ``fail_stop``, with the evidence, if the log has diverged."""
+
+    def guard(self, work: Callable[..., None], *arguments: Any) -> None:
+        """Call ``work``, and stop the node if it raises an exception."""
+        try:
+            work(*arguments)
+        except ProgramTooOld as problem:
+            self._stop(str(problem))
+        except LogDiverged as problem:
+            self.is_running = False
+            self.on_diverged(problem.text)
+        except StoreFailed as problem:
+            self._stop(f"the store has failed: {problem}; {DISK_REMEDY}")
+        except Exception as error:
+            self.log.failure("the node cannot continue")
+            self._stop(f"{type(error).__name__}: {error}")
+
+    def run_in_thread(self, thread: Thread, job: Job, what: str, then: Callable[[], None]) -> None:
+        """Call ``job.write`` in ``thread``, then ``then`` here; ``what`` describes a failure."""
+
+        def finished(result: object) -> None:
+            if self.check_disk(result, what):
+                then()
+
+        thread.submit(job.write, partial(self.guard, finished))
+
+    def check_disk(self, result: object, what: str) -> bool:
+        """Tell whether the node is running; stop it if ``result`` is a Failure.
+
+        A disk operation that has failed is never repeated.
+        """
+        if not isinstance(result, Failure):
+            return self.is_running
+        if isinstance(result.value, StoreFailed):
+            self._stop(f"{what}: {result.getErrorMessage()}; {DISK_REMEDY}")
+        else:
+            self.log.failure(what, failure=result)
+            self._stop(f"{what}: {result.getErrorMessage()}")
+        return False
+
+    def _stop(self, reason: str) -> None:
+        self.is_running = False
+        self.fail_stop(reason)

@@ -1,0 +1,153 @@
+"""The keys, the leases and the revision of format 1, while they are converted.
+
+Keys are written to the new database at once, with the records of docs/internals/disk.md, and
+later commands change them there.  Leases stay in memory until :meth:`Keyspace.store`.
+"""
+
+from __future__ import annotations
+
+import struct
+
+from attrs import astuple, define, field, frozen
+
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT, KeyValue, make_record, new_record
+from uring.raft_node.store.leveldb import LevelDB, open_cursor, read, walk
+from uring.raft_node.store.records import DATA
+
+_LEASES_MAX = 100_000
+_TTL_MS = range(1000, 30 * 24 * 3600 * 1000 + 1)
+_LEASED = 1 << 63
+_PAIR, _TRIPLE = struct.Struct(">QQ"), struct.Struct(">QQQ")
+
+
+@frozen
+class Records:
+    """The replicated records of the new database."""
+
+    _db: LevelDB
+
+    def get(self, key: bytes) -> bytes | None:
+        return read(self._db, DATA + key)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        self._db.put(DATA + key, value)
+
+    def delete(self, key: bytes) -> None:
+        with self._db.write_batch() as batch:
+            batch.delete(DATA + key)
+
+    def keys_with(self, prefix: bytes) -> list[bytes]:
+        with open_cursor(self._db) as cursor:
+            return [key[len(DATA) :] for key in walk(cursor, DATA + prefix, DATA + after(prefix))]
+
+
+@define
+class Lease:
+    ttl_ms: int
+    renewals: int = 0
+    key_count: int = 0
+
+
+@define
+class Keyspace:
+    records: Records
+    revision: int = 0
+    """In format 1, each change of a key or of the ring has its own revision."""
+    leases: dict[int, Lease] = field(factory=dict)
+    last_lease: int = 0
+
+    # -- records of format 1 -----------------------------------------------------------------------
+
+    def load(self, kind: bytes, rest: bytes, value: bytes) -> None:
+        """Convert the record whose key is ``kind`` (one of ``aklnr``) and ``rest``."""
+        if kind == b"k":
+            self.records.put(CLIENT + rest, _converted(value))
+        elif kind == b"a":
+            self.records.put(_attached(int.from_bytes(rest[:8]), CLIENT + rest[8:]), b"")
+        elif kind == b"l":
+            self.leases[int.from_bytes(rest)] = Lease(*_TRIPLE.unpack(value))
+        elif kind == b"n":
+            self.last_lease = _PAIR.unpack(value)[0]
+        else:
+            self.revision = int.from_bytes(value)
+
+    def store(self) -> None:
+        """Write the leases and the revision.  The history begins at this revision."""
+        for lease_id, lease in self.leases.items():
+            self.records.put(b"l" + lease_id.to_bytes(8), _TRIPLE.pack(*astuple(lease)))
+        self.records.put(b"n", _PAIR.pack(self.last_lease, len(self.leases)))
+        self.records.put(b"r", _PAIR.pack(self.revision, 0))
+        self.records.put(b"f", self.revision.to_bytes(8))
+
+    # -- keys --------------------------------------------------------------------------------------
+
+    def get(self, name: bytes) -> KeyValue | None:
+        record = self.records.get(name)
+        return None if record is None else KeyValue(name, record)
+
+    def put(self, name: bytes, value: bytes, lease: int = 0) -> None:
+        """Store a key at the next revision."""
+        old = self.get(name)
+        self._detach(old)
+        self.revision += 1
+        record = new_record(None if old is None else old.record, self.revision, value, lease)
+        self._store(name, record, lease)
+
+    def create(self, name: bytes, value: bytes, revision: int, lease: int = 0) -> None:
+        """Store a key for something that format 1 keeps outside of its keys."""
+        self._store(name, new_record(None, revision, value, lease), lease)
+
+    def delete(self, name: bytes) -> None:
+        """Delete a key at the next revision, if it exists."""
+        old = self.get(name)
+        if old is not None:
+            self._detach(old)
+            self.records.delete(name)
+            self.revision += 1
+
+    def _store(self, name: bytes, record: bytes, lease: int) -> None:
+        self.records.put(name, record)
+        if lease:
+            self.records.put(_attached(lease, name), b"")
+            self.leases[lease].key_count += 1
+
+    def _detach(self, item: KeyValue | None) -> None:
+        if item is not None and item.lease:
+            self.records.delete(_attached(item.lease, item.name))
+            # When the ring ends the lease of a worker, the keys of this lease remain.
+            if item.lease in self.leases:
+                self.leases[item.lease].key_count -= 1
+
+    # -- leases ------------------------------------------------------------------------------------
+
+    def grant(self, ttl_ms: int) -> int | None:
+        """Create a lease, and return its ID; None if that is refused."""
+        if ttl_ms not in _TTL_MS or len(self.leases) >= _LEASES_MAX:
+            return None
+        self.last_lease += 1
+        self.leases[self.last_lease] = Lease(ttl_ms)
+        return self.last_lease
+
+    def delete_keys_of(self, lease: int) -> None:
+        prefix = _attached(lease, b"")
+        for key in self.records.keys_with(prefix):
+            self.delete(key[len(prefix) :])
+
+
+def _attached(lease: int, name: bytes) -> bytes:
+    return b"a" + lease.to_bytes(8) + name
+
+
+def _converted(record: bytes) -> bytes:
+    """Return the record of a key in the present format.
+
+    Format 1 has the create revision, the mod revision, the lease if the highest bit is set, and the
+    value.  It does not count the changes of a key, so the version is the lowest possible one.
+    """
+    created, modified = _PAIR.unpack_from(record)
+    start, lease = _PAIR.size, 0
+    if created & _LEASED:
+        created -= _LEASED
+        start, lease = _TRIPLE.size, _TRIPLE.unpack_from(record)[2]
+    return make_record(created, modified, 1 + (created != modified), record[start:], lease)

@@ -1,0 +1,220 @@
+"""Reads a data directory of format 1 without changing it.
+
+Such a directory has two LevelDB databases.  ``log/`` contains the identity, the hard state and the
+entries; ``state/`` contains the replicated records, and the members as of the applied entry.  The
+state is written late, so after a kill the log has many entries that the state lacks.
+
+LevelDB changes a database when it opens it.  Therefore only copies are opened.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import struct
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+
+from uring.raft_node.members.member import MemberRecord, load_member
+from uring.raft_node.raft.encoding import DecodeError, decode_entry
+from uring.raft_node.raft.types import ConfChangeKind, Entry, EntryKind
+from uring.raft_node.store.failures import StoreDamaged
+from uring.raft_node.store.identity import Identity
+from uring.raft_node.store.leveldb import LevelDB, Readable, open_cursor, read, walk
+from uring.raft_node.store.leveldb_binding import plyvel
+from uring.raft_node.store.manifest import find_torn_record
+
+LOG, STATE, STATE_NEW, STATE_OLD = "log", "state", "state.new", "state.old"
+RECORD = b"\x02"
+"""The first byte of the keys of replicated records in the state, and of entries in the log."""
+
+_END = b"\x03"
+_INSTALLED = b"\x00installed"
+_MEMBER = struct.Struct(">QI")
+_CHANGE_HEAD, _CHANGE_STEP = struct.Struct(">BBH"), struct.Struct(">BQ")
+
+
+class _ChangeContext(Struct, array_like=True):
+    node_id: int
+    member: MemberRecord
+
+
+class OldDirectory:
+    """The contents of a directory, as the old program would see them at its next start."""
+
+    def __init__(self, log: Readable, state: Readable) -> None:
+        self._log, self._state = log, state
+        for db in (log, state):
+            if _fields(db, b"\x00format", ">I") != (1,):
+                raise StoreDamaged("the format record is missing or wrong")
+        identity = _fields(log, b"\x00identity", ">B16sQ16sQ")
+        if identity is None:
+            raise StoreDamaged("the identity record is missing")
+        size, cluster_id, *others = identity
+        self.identity = Identity(cluster_id[:size], *others)
+        if _protected(state, b"\x00owner") != self.identity.instance_id:
+            raise StoreDamaged("the log and the state come from different directories")
+        self._applied: tuple[int, int] = _fields(state, b"\x01applied", ">QQ") or (0, 0)
+        self._is_log_replaced = self._check_applied()
+        self.members = _decode_members(_protected(state, b"\x01members") or b"")
+        """The members at the end of the log."""
+        self.last_index: int = self._applied[0]
+        self.last_term: int = self._applied[1]
+        for entry in self.entries():
+            self.last_index, self.last_term = entry.index, entry.term
+            if entry.kind is not EntryKind.NORMAL and entry.data:
+                _change_members(self.members, entry)
+        commit = (_fields(log, b"\x01hard", ">QQQ") or (0, 0, 0))[2]
+        if commit > self.last_index:
+            raise StoreDamaged(f"the log ends at {self.last_index}, before commit index {commit}")
+
+    def _check_applied(self) -> bool:
+        """Check that the log continues the state; return True if a snapshot has replaced it."""
+        index, term = self._applied
+        boundary = _fields(self._log, b"\x01boundary", ">QQ") or (0, 0)
+        if self._applied == boundary:
+            return False
+        if index > boundary[0]:
+            record = read(self._log, RECORD + index.to_bytes(8))
+            if record is not None and _decode_entry(record).term == term:
+                return False
+            if _fields(self._state, _INSTALLED, ">QQ") == self._applied:
+                return True  # the node ended before it had emptied its log
+        raise StoreDamaged(f"the log lacks entry {index} of term {term}, where the state stands")
+
+    def records(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the replicated records of the state, in ascending order."""
+        for key, value in _iterate(self._state, RECORD):
+            yield key[len(RECORD) :], value
+
+    def entries(self) -> Iterator[Entry]:
+        """Yield all entries that the state lacks.
+
+        The stored commit index lags behind, so any of them may have been acknowledged.
+        """
+        if self._is_log_replaced:
+            return
+        first = self._applied[0] + 1
+        for index, (_, record) in enumerate(_iterate(self._log, RECORD + first.to_bytes(8)), first):
+            entry = _decode_entry(record)
+            if entry.index != index:
+                raise StoreDamaged(f"log entry {index} is missing")
+            yield entry
+
+
+@contextmanager
+def opened(path: Path, copies: Path) -> Iterator[OldDirectory]:
+    """Open the directory at ``path`` by way of the new directory ``copies``.
+
+    Raises StoreDamaged, and the errors of LevelDB and of the file system.
+    """
+    copies.mkdir()
+    with ExitStack() as stack:
+        log = stack.enter_context(_open_copy(path / LOG, copies))
+        yield OldDirectory(log, stack.enter_context(_open_copy(_find_state(path, copies), copies)))
+
+
+def _find_state(path: Path, copies: Path) -> Path:
+    """Return the valid state; the node may have ended while it installed a snapshot."""
+    if (path / STATE).exists():
+        return path / STATE
+    if (path / STATE_NEW).exists():
+        with (
+            suppress(plyvel.CorruptionError, StoreDamaged),
+            _open_copy(path / STATE_NEW, copies) as db,
+        ):
+            if read(db, _INSTALLED) is not None:
+                return path / STATE_NEW
+    return path / (STATE_OLD if (path / STATE_OLD).exists() else STATE)
+
+
+def _open_copy(database: Path, copies: Path) -> closing[LevelDB]:
+    if not (database / "CURRENT").is_file():
+        raise StoreDamaged(f"the database {database.name} is missing")
+    copy = copies / database.name
+    if not copy.exists():
+        _copy_database(database, copy)
+    # LevelDB takes a damaged length for the end of the file, and would drop acknowledged entries.
+    for file in copy.glob("*.log") if database.name == LOG else ():
+        find_torn_record(file)
+    return closing(plyvel.DB(str(copy), paranoid_checks=True, compression=None))
+
+
+def _copy_database(database: Path, copy: Path) -> None:
+    """Copy the files, or link them if LevelDB will certainly not write to them.
+
+    It numbers its files in one sequence.  A table with a higher number than the write-ahead logs
+    may be an unfinished one, whose number is used again.
+    """
+    copy.mkdir()
+    files = [file for file in database.iterdir() if file.is_file()]
+    numbers = {file: int(file.stem) for file in files if file.stem.isdecimal()}
+    first_log = min((n for file, n in numbers.items() if file.suffix == ".log"), default=0)
+    for file in files:
+        if numbers.get(file, first_log) < first_log:
+            with suppress(OSError):  # not every file system has hard links
+                os.link(file, copy / file.name)
+                continue
+        shutil.copyfile(file, copy / file.name)
+
+
+def _iterate(db: Readable, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+    with open_cursor(db, fill_cache=False) as cursor:
+        for key in walk(cursor, start, _END):
+            yield key, cursor.value()
+
+
+def _protected(db: Readable, key: bytes) -> bytes | None:
+    """Return the content of a record that begins with the CRC-32 of its key and its content."""
+    value = read(db, key)
+    if value is None:
+        return None
+    if value[:4] != zlib.crc32(key + value[4:]).to_bytes(4):
+        raise StoreDamaged(f"checksum mismatch in record {key!r}")
+    return value[4:]
+
+
+def _fields(db: Readable, key: bytes, layout: str) -> Any:
+    """Return the fields of a protected record, None if it does not exist."""
+    content = _protected(db, key)
+    if content is None:
+        return None
+    if len(content) != struct.calcsize(layout):
+        raise StoreDamaged(f"record {key!r} has a wrong length")
+    return struct.unpack(layout, content)
+
+
+def _decode_entry(record: bytes) -> Entry:
+    try:
+        return decode_entry(record)
+    except DecodeError as error:
+        raise StoreDamaged(str(error)) from error
+
+
+def _decode_members(content: bytes) -> dict[int, MemberRecord]:
+    members, offset = {}, 0
+    while offset < len(content):
+        node_id, size = _MEMBER.unpack_from(content, offset)
+        offset += _MEMBER.size + size
+        members[node_id] = load_member(content[offset - size : offset].decode())
+    return members
+
+
+def _change_members(members: dict[int, MemberRecord], entry: Entry) -> None:
+    """Apply a configuration change: a head, its steps, and the member that it concerns."""
+    end = _CHANGE_HEAD.size + _CHANGE_HEAD.unpack_from(entry.data)[2] * _CHANGE_STEP.size
+    for kind, node_id in _CHANGE_STEP.iter_unpack(entry.data[_CHANGE_HEAD.size : end]):
+        if kind == ConfChangeKind.REMOVE_NODE:
+            members.pop(node_id, None)
+        elif kind != ConfChangeKind.UPDATE_NODE:
+            members.setdefault(node_id, MemberRecord(""))
+    if entry.data[end:]:
+        context = msgspec.msgpack.decode(entry.data[end:], type=_ChangeContext)
+        if context.node_id in members:
+            members[context.node_id] = context.member

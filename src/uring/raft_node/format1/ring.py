@@ -1,0 +1,155 @@
+"""The ring of format 1: how it is read from its records, and written as keys."""
+
+from __future__ import annotations
+
+import struct
+from array import array
+from collections.abc import Iterator, Mapping
+
+import msgspec
+from attrs import define, field, frozen
+from msgspec import Struct
+from msgspec.structs import replace
+
+from uring.core.placement.shares import Owners, repeated, unowned
+from uring.core.ring import model, transfers
+from uring.core.ring.model import FORMAT, Definition, Node, RingWorker
+from uring.core.ring.plans import contiguous
+from uring.core.ring.rings import DEFAULT
+from uring.core.ring.transfers import Limits
+from uring.raft_node.format1.keyspace import Keyspace
+from uring.raft_node.store.failures import StoreDamaged
+
+_PAGE_VNODES_MIN, _PAGES_MAX = 64, 16_384
+_DEFAULT_LIMITS = Limits(per_node=4, in_all=64)
+
+
+@frozen
+class Transfer:
+    """A hand-off that has begun, with the slots of both nodes."""
+
+    source: int
+    target: int
+    began: int
+
+
+@define
+class Ring:
+    definition: Definition
+    """Its nodes are not marked as workers; see ``workers``."""
+    revision: int
+    """The revision of the last change of the assignment."""
+    targets: Owners
+    pending: dict[int, int] = field(factory=dict)
+    """Vnode -> its owner, if that is not the assigned node."""
+    workers: dict[str, RingWorker] = field(factory=dict)
+    """All workers, also those whose lease has ended."""
+    transfers: dict[int, Transfer] = field(factory=dict)
+    limits: Limits = _DEFAULT_LIMITS
+
+    @property
+    def all_nodes(self) -> tuple[Node, ...]:
+        return (*self.definition.nodes, *self.definition.leaving)
+
+    def named(self, name: str | None) -> Node | None:
+        """Return the node with this name, which may be leaving."""
+        return next((node for node in self.all_nodes if node.name == name), None)
+
+
+class _NodeRecord(Struct, array_like=True):
+    name: str
+    slot: int
+    weight: int = 1
+    zone: str = ""
+
+
+class _RingRecord(Struct, array_like=True):
+    size: int
+    strategy: str
+    ranges: tuple[tuple[str, int, int], ...]
+    replicas: int
+    revision: int
+    nodes: tuple[_NodeRecord, ...]
+    leaving: tuple[_NodeRecord, ...]
+    per_node: int
+    in_all: int
+
+
+def load(records: Mapping[bytes, bytes]) -> Ring | None:
+    """Return the ring in the records whose keys begin with ``m``, which must be ascending."""
+    if b"m" not in records:
+        return None
+
+    def below(prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+        return ((key[2:], value) for key, value in records.items() if key[:2] == prefix)
+
+    found = msgspec.msgpack.decode(records[b"m"], type=_RingRecord)
+    nodes, leaving = (
+        tuple(Node(node.name, node.slot, node.weight, node.zone) for node in each)
+        for each in (found.nodes, found.leaving)
+    )
+    if found.strategy == "continuous":
+        targets = contiguous(found.size, nodes)
+    else:
+        targets = unowned(0)
+        for _, page in below(b"mp"):
+            targets.extend(_decode_page(page))
+        targets = targets or unowned(found.size)
+    if len(targets) != found.size:
+        raise StoreDamaged(f"the ring has {found.size} vnodes, but owners for {len(targets)}")
+    definition = Definition(FORMAT, found.size, found.strategy, found.replicas, nodes, leaving)
+    ring = Ring(definition, found.revision, targets, limits=Limits(found.per_node, found.in_all))
+    for number, page in below(b"mo"):
+        first = int.from_bytes(number) * _page_vnodes(found.size)
+        owners = enumerate(_decode_page(page), first)
+        ring.pending |= {vnode: slot for vnode, slot in owners if slot != targets[vnode]}
+    for name, value in below(b"mn"):
+        ring.workers[name.decode()] = model.decode_worker(value)
+    for vnode, value in below(b"mt"):
+        ring.transfers[int.from_bytes(vnode)] = Transfer(*struct.unpack(">HHQ", value))
+    return ring
+
+
+def _page_vnodes(size: int) -> int:
+    count = _PAGE_VNODES_MIN
+    while size > count * _PAGES_MAX:
+        count *= 2
+    return count
+
+
+def _decode_page(page: bytes) -> Owners:
+    """Return the slots in a page: one for each vnode after a 0, pairs of count and slot after 1."""
+    if page[0]:
+        return repeated((slot, count) for count, slot in struct.iter_unpack(">HH", page[1:]))
+    return array("H", struct.unpack(f">{len(page) // 2}H", page[1:]))
+
+
+def store(ring: Ring, keyspace: Keyspace) -> None:
+    """Write the keys that :mod:`uring.core.ring.model` and :mod:`uring.core.ring.transfers` describe."""
+    nodes, leaving = (
+        tuple(replace(node, is_worker=node.name in ring.workers) for node in each)
+        for each in (ring.definition.nodes, ring.definition.leaving)
+    )
+    keys = model.Ring(DEFAULT, keyspace.revision)
+    definition = keys.put_definition(replace(ring.definition, nodes=nodes, leaving=leaving))
+    for put in (definition, *keys.put_owners("target", ring.targets, unowned(0))):
+        keyspace.create(put.key, put.value or b"", ring.revision)
+    keyspace.create(transfers.LIMITS, msgspec.msgpack.encode(ring.limits), keyspace.revision)
+    if not ring.workers:
+        return
+    owners = ring.targets[:]
+    for vnode, slot in ring.pending.items():
+        owners[vnode] = slot
+    running = (
+        keys.put_worker(name, worker)
+        for name, worker in ring.workers.items()
+        if worker.lease in keyspace.leases
+    )
+    for put in (*keys.put_owners("owner", owners, unowned(0)), *running):
+        keyspace.create(put.key, put.value or b"", keyspace.revision, put.lease)
+    names = {node.slot: node.name for node in ring.all_nodes}
+    for vnode, each in ring.transfers.items():
+        source, target = names[each.source], names[each.target]
+        value = msgspec.msgpack.encode(transfers.Transfer(source, target, keyspace.revision))
+        name = transfers.PREFIX + b"%d" % vnode
+        keyspace.create(name, value, each.began, ring.workers[source].lease)

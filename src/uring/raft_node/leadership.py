@@ -1,0 +1,105 @@
+"""Changes of this node's role and of the leader."""
+
+from __future__ import annotations
+
+from attrs import define, field
+from twisted.internet.interfaces import IDelayedCall
+
+from uring.errors import stops_node_on_error
+from uring.raft_node.components import Components
+from uring.raft_node.context import Context
+from uring.raft_node.raft.types import Role
+
+
+@define(eq=False)
+class Leadership:
+    node: Components
+    context: Context
+    _leader: int = field(default=0, init=False)
+    _role: str = field(default="Follower", init=False)
+    _lost_leader: int = field(default=0, init=False)
+    """The last leader, if its process has ended and there is no other one yet."""
+    _lost_term: int = field(default=0, init=False)
+    """The term of that leader."""
+    _campaign: IDelayedCall | None = field(default=None, init=False)
+
+    def update(self) -> None:
+        context, raft = self.context, self.context.raft
+        role, leader, now = self.node.serving.role(), raft.leader_id, context.clock.seconds()
+        if role != self._role:
+            context.log.info(
+                "{before} -> {after} in term {term}", before=self._role, after=role, term=raft.term
+            )
+            self.node.hub.publish_local(
+                {"StateChange": {"node": context.id, "prev_state": self._role, "next_state": role}}
+            )
+            self._role = role
+            self.node.timeline.role(now, context.id, role, raft.term)
+        if leader != self._leader:
+            self._leader = leader
+            context.measures.leader_changes += 1
+            self._lost_leader = 0 if leader else self._lost_leader
+            self.node.timeline.leader(now, leader, raft.term)
+            context.log.info("the leader is {leader}", leader=leader or "unknown")
+            self.node.renewals.propose_all()
+            if leader:
+                self.node.reads.ask_again()
+                self.node.membership.leader_changed()
+        self.node.serving.leader_changed()
+
+    @stops_node_on_error
+    def on_refused(self, peer: int) -> None:
+        """Replace a leader whose address refuses connections, without an election time-out.
+
+        A short random delay prevents that all nodes campaign at once.  If only this node cannot
+        connect, the others refuse the pre-vote (thesis 9.6).  This is called at every attempt to
+        connect, so a failed campaign is repeated.
+        """
+        context = self.context
+        if not context.runner.is_running or not context.settings.lost_leader:
+            return
+        if peer == context.raft.leader_id:
+            context.log.info("the process of leader {leader} has exited", leader=peer)
+            self._lost_leader, self._lost_term = peer, context.raft.term
+            context.raft.forget_leader()
+            context.schedule_turn()
+        if peer == self._lost_leader and self._campaign is None:
+            delay = context.settings.lost_leader * (0.25 + context.chance())
+            self._campaign = context.clock.callLater(
+                delay, context.runner.guard, self._replace_leader
+            )
+
+    def _replace_leader(self) -> None:
+        self._campaign = None
+        raft = self.context.raft
+        if raft.role is Role.FOLLOWER and raft.term > self._lost_term:
+            # Another node has passed a pre-vote, and its votes may be on their way.  A campaign
+            # would depose it just when it wins, so only the election time-out begins the next one.
+            return
+        if not raft.leader_id and self._lost_leader and "disk" not in self.context.faults:
+            raft.campaign()
+            self.context.schedule_turn()
+
+    def is_disk_stalled(self, now: float) -> bool:
+        """Tell whether a write has hung for an election time-out; a leader then steps down.
+
+        Without its disk a leader cannot commit, and a follower cannot vote.
+        """
+        context, faults = self.context, self.context.faults
+        since = context.disk.busy_since()
+        if since is None or now - since <= context.settings.election:
+            if faults.pop("disk", None):
+                context.log.warn("the disk is responding again")
+            return False
+        if "disk" not in faults:
+            faults["disk"] = "a write to the disk has not finished within an election timeout"
+            context.log.error("disk stalled: {reason}", reason=faults["disk"])
+        if context.raft.is_leader:
+            context.raft.step_down()
+            context.log.error("gave up leadership: the disk is not responding")
+        return True
+
+    def stop(self) -> None:
+        if self._campaign is not None and self._campaign.active():
+            self._campaign.cancel()
+        self._campaign = None

@@ -1,0 +1,161 @@
+"""Compaction of the history, which the leader proposes.
+
+A change is dropped when it is neither among the newest ones nor younger than ``history_seconds``.
+It is dropped earlier if the history exceeds a limit of the operator, or the cap.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+from sys import maxsize
+from typing import Any
+
+from attrs import define, field, frozen
+from twisted.python.failure import Failure
+
+from uring.core.engine.callbacks import Done
+from uring.core.keyspace import history
+from uring.core.keyspace.commands import Compact
+from uring.core.keyspace.state import Readable
+from uring.raft_node.context import Context
+from uring.raft_node.requests.queries import QueryRunner
+from uring.raft_node.settings import HISTORY_CAP_BYTES
+
+NEWEST_REVISIONS, NEWEST_BYTES = 100_000, 64 << 20
+"""The changes that are kept at any age, unless the operator has given other numbers."""
+DISK_SHARE = 0.5
+"""The cap is at most this share of the free space above the reserve, on the fullest disk.  The
+space of compacted changes is released only later, and a snapshot needs space, too."""
+DISK_CHECK_SECONDS = 1.0
+SAMPLES = 60
+"""The number of times within ``history_seconds`` at which the revision is noted."""
+WARNING_SECONDS = 600.0
+
+
+@define
+class RevisionTimes:
+    """When this node had which revision.  The replicated state has no times.
+
+    All revisions that a node finds at its start count as new.
+    """
+
+    age: float
+    old: int = field(default=0, init=False)
+    """The newest revision that is at least ``age`` seconds old, as far as this node knows."""
+    _samples: deque[tuple[float, int]] = field(factory=deque, init=False)
+
+    def note(self, now: float, revision: int) -> None:
+        samples = self._samples
+        if not samples or now - samples[-1][0] >= self.age / SAMPLES:
+            samples.append((now, revision))
+        while samples and now - samples[0][0] >= self.age:
+            self.old = samples.popleft()[1]
+
+
+@frozen
+class Retention:
+    """The extent of the history at one moment."""
+
+    newest: tuple[int, int]
+    """The number of revisions and of bytes that are kept at any age."""
+    limits: tuple[int, int]
+    """The same numbers at the most."""
+    old: int
+    """Later revisions are kept within the limits."""
+
+    def is_exceeded(self, floor: int, revisions: int, size: int) -> bool:
+        most_revisions, most_bytes = self.newest if self.old > floor else self.limits
+        return revisions > most_revisions or size > most_bytes
+
+    def next_floor(self, state: Readable) -> tuple[int, int]:
+        """Return the revision to compact to, and the size of the records before it."""
+        by_age = min(self.old, history.excess(state, *self.newest))
+        floor = max(by_age, history.excess(state, *self.limits))
+        return floor, history.size_before(state, floor)
+
+
+@define(eq=False)
+class HistoryCompaction:
+    context: Context
+    queries: QueryRunner
+    submit: Callable[[Sequence[Compact], Done], None]
+    spare_bytes: Callable[[], float]
+    """Returns the least free space above the reserve that any member has."""
+    _times: RevisionTimes = field(init=False)
+    _is_busy: bool = field(default=False, init=False)
+    _before: tuple[int, int] = field(default=(0, 0), init=False)
+    """The newest floor that was computed, and the size of the records before it."""
+    _disk_cap: int = field(default=maxsize, init=False)
+    _disk_checked: float = field(default=-math.inf, init=False)
+    _warned: float = field(default=-math.inf, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._times = RevisionTimes(self.context.settings.history_seconds)
+
+    def tick(self, is_leading: bool) -> None:
+        """Note the revision.  As the leader, propose a compaction if one is due."""
+        context, state = self.context, self.context.directory.state
+        if context.installing:
+            return
+        now, (revision, size) = context.clock.seconds(), history.present(state)
+        self._times.note(now, revision)
+        if self._is_busy or not is_leading:
+            return
+        floor, retention = history.floor(state), self._retention(now)
+        if floor == self._before[0]:
+            size -= self._before[1]
+        if retention.is_exceeded(floor, revision - floor, size):
+            propose, guard = partial(self._propose, floor, retention), context.runner.guard
+            self._is_busy = self.queries.read(
+                retention.next_floor, lambda result: guard(partial(propose, result))
+            )
+
+    def _retention(self, now: float) -> Retention:
+        settings = self.context.settings
+        if now - self._disk_checked >= DISK_CHECK_SECONDS:
+            share = min(maxsize, DISK_SHARE * self.spare_bytes())
+            self._disk_cap, self._disk_checked = max(NEWEST_BYTES, int(share)), now
+        revisions, size = settings.history_entries, settings.history_bytes
+        cap = min(size or HISTORY_CAP_BYTES, self._disk_cap)
+        return Retention(
+            newest=(revisions or NEWEST_REVISIONS, min(size or NEWEST_BYTES, cap)),
+            limits=(revisions or maxsize, cap),
+            old=0 if settings.client_compacts else self._times.old,
+        )
+
+    def _propose(self, floor: int, retention: Retention, result: Any) -> None:
+        if isinstance(result, Failure):  # the state was replaced meanwhile, or its disk failed
+            self._is_busy = False
+            return
+        self._before = result
+        if result[0] <= floor:
+            self._is_busy = False
+            return
+        if result[0] > retention.old:
+            self._warn_of_cap(retention.limits[1], result[1])
+        self.submit([Compact(result[0])], self._proposed)
+
+    def _warn_of_cap(self, cap: int, dropped: int) -> None:
+        """Warn if the cap, and not a limit of the operator, has cut the history short."""
+        context, now = self.context, self.context.clock.seconds()
+        if context.installing or cap == context.settings.history_bytes:
+            return
+        kept = history.present(context.directory.state)[1] - dropped
+        is_by_revisions = context.settings.history_entries and kept < cap // 2
+        if is_by_revisions or now - self._warned < WARNING_SECONDS:
+            return
+        self._warned = now
+        context.log.warn(
+            "the history has reached its cap of {mib} MiB, so recent revisions are compacted, "
+            "and clients that need them must read all keys again; {advice}",
+            mib=cap >> 20,
+            advice="free space on the disks of all members"
+            if cap == self._disk_cap
+            else "--history-bytes sets another cap",
+        )
+
+    def _proposed(self, results: Sequence[Any]) -> None:
+        self._is_busy = False  # if the proposal has failed, the next tick repeats it

@@ -1,0 +1,41 @@
+"""Replacing a damaged value of the tokens, which a node of release 0.1.0 may have accepted.
+
+The tokens before that value stay valid, but only the history has them, and it will be compacted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from attrs import define, field
+
+from uring.core.auth.tokens import DAMAGED
+from uring.core.engine.callbacks import Done
+from uring.core.keyspace.commands import Txn
+from uring.raft_node.context import Context
+
+
+@define(eq=False)
+class TokenRepair:
+    context: Context
+    submit: Callable[[Sequence[Txn], Done], None]
+    _is_busy: bool = field(default=False, init=False)
+    _reported: int = field(default=0, init=False)
+    """The revision of the last damaged value that was logged."""
+
+    def tick(self, is_leading: bool) -> None:
+        access, log = self.context.access, self.context.log
+        if not access.is_damaged:
+            return
+        if self._reported != access.revision:
+            self._reported = access.revision
+            if access.is_locked:
+                log.error("nobody has access: {problem}", problem=DAMAGED)
+            else:
+                log.warn("a client has overwritten the tokens; the earlier ones stay valid")
+        if is_leading and not (self._is_busy or access.is_locked):
+            self._is_busy = True
+            self.submit([access.repair()], self._done)
+
+    def _done(self, results: object) -> None:
+        self._is_busy = False  # if the proposal has failed, the next tick repeats it

@@ -1,0 +1,122 @@
+"""The cluster version: the highest version that the programs of all members support.
+
+It makes rolling upgrades possible: a program may write something new to the log or to the state
+only when ``current`` says that all members can read it.
+
+The leader raises the cluster version when all members are connected and support a higher one.  It
+does so by a configuration change, so all replicas switch at the same entry of the log, and no older
+node can be added at the same time.  Older programs are refused from then on.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from attrs import define
+
+from uring.core.keyspace.commands import Command, Grant, Put, Txn, unwrapped
+from uring.core.keyspace.keys import value_bytes_max
+from uring.core.keyspace.leases import EARLIER_ID_END, LARGER_IDS_VERSION
+from uring.core.keyspace.txn_validation import largest_value
+from uring.errors import BadRequest
+from uring.raft_node.context import Context
+from uring.raft_node.fail_stop import ProgramTooOld
+from uring.raft_node.members.member import encode_member
+from uring.raft_node.peers.hello import Hello, HelloRefused
+from uring.raft_node.raft.types import ConfChange, ConfChangeKind, ConfChangeSingle, ProposalDropped
+from uring.raft_node.store.transaction import StateTransaction
+
+VERSION = 4
+"""The cluster version that this program supports.  Increase it with the first command or record
+that the previous release cannot read."""
+UNTIL_UPGRADED = "until all members are upgraded"
+
+
+def too_old(version: int, supported: int) -> str:
+    return (
+        f"the cluster version is {version}, and this program supports only {supported}: start the "
+        "newer uring that the other nodes run; the cluster cannot return to an older version"
+    )
+
+
+def require_support(version: int, supported: int) -> None:
+    """Raise ProgramTooOld if a program that supports ``supported`` cannot work with ``version``."""
+    if version > supported:
+        raise ProgramTooOld(too_old(version, supported))
+
+
+@define
+class ClusterVersion:
+    context: Context
+
+    def __attrs_post_init__(self) -> None:
+        self.check()
+
+    @property
+    def current(self) -> int:
+        """The cluster version, as far as this node has applied the log."""
+        version: int = self.context.directory.state.cluster_version
+        return version
+
+    @property
+    def supported(self) -> int:
+        return self.context.settings.cluster_version
+
+    def check(self) -> None:
+        require_support(self.current, self.supported)
+
+    def supported_by(self, node_id: int) -> int | None:
+        """Return the version that a node supports, or None if the node is not connected."""
+        if node_id == self.context.id:
+            return self.supported
+        hello = self.context.connected_hellos().get(node_id)
+        return None if hello is None else hello.cluster_version
+
+    def waits_for(self, members: Iterable[int]) -> list[int]:
+        """Return the members that keep the cluster version below that of this program."""
+        if self.current >= self.supported:
+            return []
+        return [each for each in members if (self.supported_by(each) or 0) < self.supported]
+
+    def refusal(self, hello: Hello) -> HelloRefused | None:
+        if hello.cluster_version >= self.current:
+            return None
+        return HelloRefused(
+            "level", f"node {hello.node_id}: {too_old(self.current, hello.cluster_version)}"
+        )
+
+    def too_new(self, command: Command) -> BadRequest | None:
+        """Return why ``command`` needs a higher cluster version, or None."""
+        change = unwrapped(command)
+        size_max = value_bytes_max(self.current)
+        if isinstance(change, Put | Txn) and largest_value(change) > size_max:
+            return BadRequest(f"a value must have at most {size_max} bytes {UNTIL_UPGRADED}")
+        is_negative = isinstance(change, Grant) and change.id >= EARLIER_ID_END
+        if is_negative and self.current < LARGER_IDS_VERSION:
+            return BadRequest(f"the ID of a lease must be positive {UNTIL_UPGRADED}")
+        return None
+
+    def propose_increase(self) -> None:
+        """As the leader, raise the cluster version if all members support a higher one."""
+        context, raft, conf = self.context, self.context.raft, self.context.raft.conf_state
+        own = context.members.get(context.id)
+        if self.current >= self.supported or raft.conf_change_pending or conf.voters_outgoing:
+            return
+        members = (*conf.voters, *conf.learners)
+        lowest = min(self.supported_by(node_id) or 0 for node_id in members)
+        if lowest <= self.current or own is None:
+            return
+        change = ConfChange(
+            changes=(ConfChangeSingle(ConfChangeKind.UPDATE_NODE, context.id),),
+            context=encode_member(context.id, own, lowest),
+        )
+        with suppress(ProposalDropped):  # the next tick tries again
+            raft.propose_conf_change(change)
+
+    def apply(self, version: int, transaction: StateTransaction) -> None:
+        """Apply the version in a configuration change; 0 for none.  Raises ProgramTooOld."""
+        if version > self.current:
+            require_support(version, self.supported)
+            transaction.cluster_version = version
+            self.context.log.info("the cluster version is now {version}", version=version)

@@ -1,0 +1,240 @@
+"""Health reports: every node sends its own once per second, so that each can show all of them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+from attrs import Factory, define, field, frozen
+from msgspec import Struct
+
+from uring.core.engine.metrics import BackupStatus
+from uring.core.watch import Hub
+from uring.raft_node.context import Context
+from uring.raft_node.maintenance.disk_space import DiskSpace
+from uring.raft_node.members.rollback_detection import AppliedByPeers
+from uring.raft_node.monitoring.timeline import Seen, Timeline
+from uring.raft_node.peers.messages import Report
+from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.command_batches import Proposals
+
+EVERY_SECONDS = 1.0
+BODY_BYTES_MAX = 1 << 16
+_MICROSECONDS = 1_000_000
+
+
+class Health(Struct, frozen=True):
+    """The health of one node.  New fields need defaults, as older nodes do not send them.
+
+    Counters and sums begin with the process, and recent values are those of the last minute or two.
+    Bytes are -1 if they are unknown.
+    """
+
+    role: str
+    term: int
+    leader: int
+    last_index: int
+    commit_index: int
+    applied_index: int
+    version: str = ""
+    log_write_ms: float = 0.0
+    """The duration of the last synced write of the log."""
+    reactor_delay_ms: float = 0.0
+    """The longest recent delay."""
+    waiting: int = 0
+    """Commands of its clients without an answer."""
+    faults: tuple[str, ...] = ()
+    uptime: float = 0.0
+    fault_codes: tuple[str, ...] = ()
+    log_writes: int = 0
+    """Recent synced writes of the log."""
+    log_write_mean_ms: float = 0.0
+    disk_total: int = -1
+    disk_reserve: int = 0
+    """Bytes that must be free for new data to be accepted."""
+    disk_free: int = -1
+    feature_level_supported: int = 1
+    """The highest cluster version of its program.  Other nodes and clients read it by this name."""
+    wall_time: float = 0.0
+    """Seconds since 1970.  Only the logs depend on it."""
+    commands: int = 0
+    """Applied commands of all clients."""
+    commits: int = 0
+    """Committed batches of its own clients."""
+    commit_seconds: float = 0.0
+    """The sum of the times that these batches took."""
+    host: str = ""
+    data_dir: str = ""
+    command: str = ""
+    """The shell command that starts the node again."""
+    certificates: dict[str, float] = {}
+    """When its files of certificates expire, in seconds since 1970."""
+    data_exposed: bool = False
+    """Whether other users of its machine can read its data directory."""
+    backup: BackupStatus | None = None
+
+
+_ENCODER = msgspec.msgpack.Encoder()
+_DECODER = msgspec.msgpack.Decoder(Health)
+
+
+@frozen
+class _Received:
+    health: Health
+    stamp: int
+    at: float
+    round_trip: float | None = None
+
+
+@define(eq=False)
+class HealthReports:
+    context: Context
+    serving: ServingStatus
+    proposals: Proposals
+    timeline: Timeline
+    space: DiskSpace
+    hub: Hub
+    _received: dict[int, _Received] = field(factory=dict, init=False)
+    _sent: float = field(default=float("-inf"), init=False)
+    _faults: set[str] = field(factory=set, init=False)
+    """The faults in the last report."""
+    _applied: AppliedByPeers = field(
+        default=Factory(lambda self: AppliedByPeers(self.context), takes_self=True), init=False
+    )
+
+    def greet(self, peer: int) -> None:
+        """Report to a node that has connected, before it can vote with an older copy of its log."""
+        if self._applied.highest(peer):
+            body = _ENCODER.encode(self.own())
+            self.context.mesh.send(peer, [self._report(peer, self.context.clock.seconds(), body)])
+        self.send_soon()
+
+    def send_soon(self) -> None:
+        self._sent = float("-inf")
+
+    def tick(self, now: float) -> None:
+        """Send reports once per second, and when the faults have changed."""
+        faults = self.context.faults.keys()
+        if now - self._sent < EVERY_SECONDS and faults == self._faults:
+            return
+        self._sent, self._faults = now, set(faults)
+        members, reports = self.context.members, self._reports(now)
+        body = _ENCODER.encode(reports[self.context.id].health)
+        self._received = {peer: last for peer, last in self._received.items() if peer in members}
+        self.timeline.sweep(now, {node_id: _seen(reports.get(node_id)) for node_id in members})
+        for peer in self.context.mesh.connected():
+            self.context.mesh.send(peer, [self._report(peer, now, body)])
+
+    def _reports(self, now: float) -> dict[int, _Received]:
+        """Return the last report of every node, and a new one of this node."""
+        return {**self._received, self.context.id: _Received(self.own(), 0, now)}
+
+    def _report(self, peer: int, now: float, body: bytes) -> Report:
+        last = self._received.get(peer)
+        return Report(
+            to=peer,
+            from_=self.context.id,
+            stamp=_micro(now),
+            echo=0 if last is None else last.stamp,
+            held=0 if last is None else _micro(now - last.at),
+            body=body,
+            is_member=not self.serving.is_member or peer in self.context.members,
+            has_watches=self.hub.count(b"") > 0,
+            seen_applied=self._applied.highest(peer),
+        )
+
+    def on_report(self, report: Report) -> None:
+        """Record the report of another node; ignore it if it is invalid."""
+        now = self.context.clock.seconds()
+        self._applied.check_own(report.seen_applied, report.from_)
+        if len(report.body) > BODY_BYTES_MAX:
+            return
+        try:
+            health = _DECODER.decode(report.body)
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            return
+        round_trip = None
+        if report.echo:
+            round_trip = max(0.0, now - (report.echo + report.held) / _MICROSECONDS)
+        self._received[report.from_] = _Received(health, report.stamp, now, round_trip)
+        self._applied.record(report.from_, health.applied_index)
+        self.space.reported(report.from_, "space" in health.fault_codes)
+        applied = self.context.directory.state.applied_index
+        if not report.is_member and health.applied_index > applied:
+            self.serving.on_removed(report.from_)
+
+    def own(self) -> Health:
+        node, measures = self.context, self.context.measures
+        now = node.clock.seconds()
+        log_writes, log_write_mean, _ = measures.recent_log_writes.summary(now)
+        return Health(
+            role=self.serving.role(),
+            term=node.raft.term,
+            leader=node.raft.leader_id,
+            last_index=node.directory.log.last_index(),
+            commit_index=node.raft.commit,
+            applied_index=node.directory.state.applied_index,
+            version=node.settings.version,
+            log_write_ms=round(node.disk.last_duration * 1000, 3),
+            reactor_delay_ms=round(measures.recent_delays.summary(now)[2] * 1000, 1),
+            waiting=self.proposals.waiting,
+            faults=tuple(sorted(node.faults.values())),
+            commands=measures.commands,
+            commits=sum(measures.commit.counts),
+            commit_seconds=round(measures.commit.total, 6),
+            feature_level_supported=node.settings.cluster_version,
+            fault_codes=tuple(sorted(node.faults)),
+            log_writes=log_writes,
+            log_write_mean_ms=round(log_write_mean * 1000, 3),
+            disk_reserve=node.settings.disk_reserve,
+            host=node.settings.host,
+            data_dir=node.settings.data_dir,
+            command=node.settings.command,
+            certificates=measures.certificates,
+            backup=measures.backup,
+            **node.facts(),  # type: ignore[arg-type]
+        )
+
+    def least_spare_bytes(self) -> float:
+        """Return the free space above the reserve on the fullest disk of any member."""
+        disks = [each.health for each in self._reports(self.context.clock.seconds()).values()]
+        spare = (each.disk_free - each.disk_reserve for each in disks if each.disk_free >= 0)
+        return min(spare, default=float("inf"))
+
+    def cluster(self) -> list[dict[str, Any]]:
+        """Return every member with its last report, JSON-ready; ``age`` is in seconds."""
+        context, raft, members = self.context, self.context.raft, self.context.members
+        now = context.clock.seconds()
+        connected = {*context.mesh.connected(), context.id}
+        reports, progress = self._reports(now), raft.status().progress
+        shown = []
+        for node_id in sorted({*members, context.id}):
+            member = members.get(node_id)
+            line: dict[str, Any] = {
+                "id": node_id,
+                "address": member.address if member else context.settings.address,
+                "member": member is not None,
+                "voter": node_id in raft.conf_state.voters,
+                "instance": member.instance.hex() if member else "",
+                "connected": node_id in connected,
+            }
+            if node_id in progress and progress[node_id].match:
+                line["match_index"] = progress[node_id].match
+            last = reports.get(node_id)
+            if last is not None:
+                line.update(msgspec.to_builtins(last.health), age=round(now - last.at, 3))
+                if last.round_trip is not None:
+                    line["round_trip_ms"] = round(last.round_trip * 1000, 3)
+            shown.append(line)
+        return shown
+
+
+def _seen(last: _Received | None) -> Seen:
+    if last is None:
+        return Seen(None)
+    health = last.health
+    return Seen(last.at, health.role, health.term, health.uptime, health.faults)
+
+
+def _micro(seconds: float) -> int:
+    return max(0, int(seconds * _MICROSECONDS))

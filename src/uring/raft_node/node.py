@@ -1,0 +1,201 @@
+"""One Raft member: it passes time to its components."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.task import deferLater
+
+from uring.errors import Unavailable, UringError
+from uring.raft_node.components import Components
+from uring.raft_node.context import Context
+from uring.raft_node.engine import NodeEngine
+from uring.raft_node.leadership import Leadership
+from uring.raft_node.monitoring.disk_probe import DiskProbe
+from uring.raft_node.peer_events import PeerEvents
+from uring.raft_node.raft.rawnode import RawNode
+from uring.raft_node.raft.types import Role
+from uring.raft_node.raft_loop import RaftLoop
+
+ANSWER_SECONDS = 0.01
+"""How often a node that stops checks whether all commands are answered."""
+
+
+class Node(Components):
+    """A member of the cluster, or a node that waits to be added.
+
+    The APIs use its ``engine``, and the connections to other nodes its ``peers``.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        warnings: Callable[[float], dict[str, Any]] = lambda last: {"since": last, "warnings": []},
+        probe: DiskProbe | None = None,
+    ) -> None:
+        """See Engine for ``warnings`` and ``probe``."""
+        super().__init__(context)
+        self._last_tick = 0.0
+        self._is_replaying = False
+        self._tick_call: IDelayedCall | None = None
+        self.leadership = Leadership(self, context)
+        self.loop = RaftLoop(self, context)
+        context.update_role, context.schedule_turn = self.leadership.update, self.loop.schedule
+        context.state_machine.work.on_heavy = self.loop.announce_commit
+        self.peers = PeerEvents(self, context, self.loop)
+        self.engine = NodeEngine(self, context, warnings, probe)
+
+    @property
+    def raft(self) -> RawNode:
+        return self.context.raft
+
+    # -- start and stop --------------------------------------------------------------------------
+
+    def start(self) -> None:
+        """Begin to tick and to connect.  The only voter of a cluster campaigns at once."""
+        self.context.runner.guard(self._start)
+
+    def _start(self) -> None:
+        context = self.context
+        context.runner.is_running = True
+        self._last_tick = context.clock.seconds()
+        context.mesh.set_members(context.addresses())
+        self._campaign_alone()
+        self._tick_call = context.clock.callLater(
+            context.settings.tick, context.runner.guard, self._tick
+        )
+
+    def _campaign_alone(self) -> None:
+        self.loop.run()
+        self._campaign_if_alone()
+        self.loop.schedule()
+
+    def _campaign_if_alone(self) -> None:
+        raft = self.raft
+        if raft.conf_state.voters == (self.context.id,) and not raft.is_leader:
+            raft.campaign()
+        # The core does not campaign before it has applied all changes of the members.
+        self._is_replaying = raft.role is Role.FOLLOWER and raft.applied < raft.commit
+
+    def founded(self, raft: RawNode) -> None:
+        """Lead the cluster that this node has founded; ``raft`` has read its first entry."""
+        self.context.raft = raft
+        self.peers.joined_cluster()
+        self.context.runner.guard(self._campaign_alone)
+
+    def stop(self) -> None:
+        """Answer all requests.  The caller then closes the connections, threads and directory."""
+        self.context.runner.is_running = False
+        if self._tick_call is not None and self._tick_call.active():
+            self._tick_call.cancel()
+        self.loop.stop()
+        self.leadership.stop()
+        self.outgoing.stop()
+        self.compaction.stop()
+        self.renewals.propose_all()
+        self.proposals.fail_all("the node is stopping")
+        self.lease_endings.stop()
+        self.queries.stop()
+        self.lease_time.stop()
+        self.reads.fail(Unavailable("the node is stopping"))
+        self.membership.fail_all()
+        self.hub.stop()
+
+    def withdraw(self, evidence: str) -> None:
+        """Stop serving, because the log has diverged.  The caller closes the peers' connections.
+
+        The process continues, so that the doctor can ask it, and no service manager restarts it.
+        """
+        context = self.context
+        reason = context.faults["diverged"] = (
+            f"node {context.id} has stopped serving, and keeps its data: {evidence}; this member "
+            "or others run on an old or copied disk, so first compare the members with "
+            '"uring doctor", and delete nothing until you know which disks are right '
+            '(docs/operations/emergencies.md, "When a disk is wrong")'
+        )
+        context.log.critical("{reason}", reason=reason)
+        self.raft.step_down()
+        self.raft.forget_leader()
+        self.reads.caught_up_at = float("-inf")
+        self.serving.update()
+        self.hub.end(Unavailable(reason), local=True)
+        self.stop()
+
+    def release_caches(self) -> None:
+        """Free memory after a load: drop the caches, and sync the state."""
+        directory = self.context.directory
+
+        def release() -> None:
+            directory.state.cache.clear()
+            directory.log.forget_recent()
+            self.hub.history.release_memory()
+            self.queries.cursors.clear()
+            self.compaction.flush()
+
+        if self.context.runner.is_running and not directory.failed:
+            self.context.runner.guard(release)
+
+    def hand_over(self) -> Deferred[None]:
+        """Before stopping: transfer the leadership to the best follower (thesis 3.10).
+
+        The result fires when all commands are answered.  New ones are refused after the transfer.
+        """
+        return Deferred.fromCoroutine(self._hand_over())
+
+    async def _hand_over(self) -> None:
+        runner, successor = self.context.runner, self.membership.successor()
+        if runner.is_running and successor:
+            with suppress(UringError):
+                await self.membership.request("transfer", successor)
+        self.engine.is_stopping = True
+        # A node that has failed cannot answer.
+        while runner.is_running and (self.proposals.waiting or self.renewals.waiting):
+            await deferLater(self.context.clock, ANSWER_SECONDS)
+
+    # -- time ------------------------------------------------------------------------------------
+
+    def _tick(self) -> None:
+        context, settings, measures = self.context, self.context.settings, self.context.measures
+        # Lists and backups may write to the store of the state, too.  If that fails, only the
+        # client that has requested them is told.
+        context.directory.state.health.check()
+        now = context.clock.seconds()
+        gap, self._last_tick = now - self._last_tick, now
+        delay = max(0.0, gap - settings.tick)
+        measures.reactor_delay.observe(delay)
+        measures.recent_delays.observe(delay, now)
+        if gap > settings.election / 2:
+            context.log.warn("the process stalled for {gap:.2f} s", gap=gap)
+        self._tick_call = context.clock.callLater(settings.tick, context.runner.guard, self._tick)
+        if not self.leadership.is_disk_stalled(now):
+            self.raft.tick()
+        if self._is_replaying:
+            self._campaign_if_alone()
+        self.proposals.tick()
+        self.reads.tick(now)
+        self.membership.tick()
+        self.transfers.tick(now)
+        self.space.tick(now)
+        self.compaction.tick(now)
+        self.serving.tick(now)
+        self.hub.sweep()
+        self.history_compaction.tick(self.raft.is_leader)
+        self.renewals.tick(now)
+        self.leases.tick(
+            self.raft.term if self.raft.is_leader and not context.installing else 0, gap
+        )
+        if not context.installing:
+            self.lease_endings.tick(now)
+            self.token_repair.tick(self.raft.is_leader)
+        self.lease_time.tick(now)
+        self.budget_check.tick()
+        self.health.tick(now)
+        self.backups.tick(now)
+        if self.backups.running and (problem := self.serving.refusal()) is not None:
+            self.backups.quorum_lost(problem)
+        self.proposer.tick()
+        self.loop.schedule()

@@ -1,0 +1,104 @@
+"""Encoding of the messages between nodes; a frame contains several messages for one peer."""
+
+from __future__ import annotations
+
+import typing
+from collections.abc import Iterable
+from typing import Annotated, Any, TypeAlias
+
+import msgspec
+from msgspec import Meta
+
+from uring.raft_node.peers import messages
+from uring.raft_node.raft.encoding import DecodeError, decode_entry
+from uring.raft_node.raft.messages import Append, Message
+from uring.raft_node.raft.types import Entry
+
+VERSION = 1
+"""The version of the encoding; frames of other versions are refused."""
+
+PeerMessage: TypeAlias = Message | messages.Envelope
+
+_Count = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+_WIRE_TYPES: dict[Any, Any] = {int: _Count, tuple[Entry, ...]: list[bytes]}
+"""The types of fields that differ from those in the message."""
+
+_CLASSES: tuple[type, ...] = (*typing.get_args(Message), *typing.get_args(messages.Envelope))
+"""The index of a class is its tag: new classes must be added at the end of the envelopes."""
+
+
+def _struct(tag: int, cls: type) -> type[msgspec.Struct]:
+    """Return a class by which msgspec checks types and ranges while it decodes a message.
+
+    New fields are added at the end, with a default: older programs ignore and do not send them.
+    """
+    fields = [
+        (each.name, _WIRE_TYPES.get(each.type, each.type), each.default)
+        for each in msgspec.structs.fields(cls)
+    ]
+    return msgspec.defstruct(
+        cls.__name__,
+        fields,
+        tag_field="_tag",
+        tag=tag,
+        array_like=True,
+        kw_only=True,
+        frozen=True,
+        gc=False,
+    )
+
+
+_TAGS = {cls: tag for tag, cls in enumerate(_CLASSES)}
+_STRUCTS = {_struct(tag, cls): cls for tag, cls in enumerate(_CLASSES)}
+_ENTRIES = 1 + Append.__struct_fields__.index("entries")
+"""The position of the entries in an encoded Append, which begins with its tag."""
+_ENCODER = msgspec.msgpack.Encoder()
+_DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
+    tuple[int, list[typing.Union[tuple(_STRUCTS)]]]  # type: ignore[misc]  # noqa: UP007
+)
+
+
+def encode_messages(messages: Iterable[PeerMessage]) -> bytes:
+    return _ENCODER.encode((VERSION, [*map(_to_wire, messages)]))
+
+
+def _to_wire(message: PeerMessage) -> list[Any]:
+    values = [_TAGS[type(message)], *msgspec.structs.astuple(message)]
+    if type(message) is Append and message.entries:
+        values[_ENTRIES] = [entry.record for entry in message.entries]
+    return values
+
+
+def decode_messages(payload: bytes) -> list[PeerMessage]:
+    """Decode the result of :func:`encode_messages`.  Raises only :exc:`DecodeError`."""
+    try:
+        version, structs = _DECODER.decode(payload)
+    except (msgspec.MsgspecError, ValueError, RecursionError) as problem:
+        raise DecodeError(f"undecodable messages: {problem}") from None
+    if version != VERSION:
+        raise DecodeError(f"messages of version {version}; this node speaks {VERSION}")
+    return [*map(_from_wire, structs)]
+
+
+def _from_wire(struct: msgspec.Struct) -> PeerMessage:
+    cls = _STRUCTS[type(struct)]
+    fields = msgspec.structs.asdict(struct)
+    if cls is Append:
+        fields["entries"] = tuple(map(decode_entry, fields["entries"]))
+    message: PeerMessage = cls(**fields)
+    if type(message) is Append:
+        _check_entries(message)
+    return message
+
+
+def _check_entries(message: Append) -> None:
+    """Check that the indexes have no gaps and the terms never decrease (Log Matching, 5.3)."""
+    index, term = message.prev_index, message.prev_term
+    for entry in message.entries:
+        index += 1
+        if entry.index != index or not term <= entry.term <= message.term:
+            raise DecodeError(
+                f"entry {entry.term}/{entry.index} cannot follow {term}/{index - 1} "
+                f"in term {message.term}"
+            )
+        term = entry.term

@@ -1,0 +1,359 @@
+"""A connection between two nodes: hellos, then frames of messages, limited in both directions."""
+
+from __future__ import annotations
+
+import socket
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import msgspec
+from twisted.internet.interfaces import IPushProducer
+from twisted.internet.protocol import Protocol, connectionDone
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from uring.raft_node.peers.codec import PeerMessage, decode_messages, encode_messages
+from uring.raft_node.peers.framing import FrameDecoder, FrameError, encode_frame
+from uring.raft_node.peers.hello import (
+    HELLO_BYTES_MAX,
+    MAGIC,
+    NEWEST,
+    OLDEST,
+    Greeting,
+    Hello,
+    HelloRefused,
+    Proof,
+    common_version,
+    decode_hello,
+    encode_hello,
+)
+from uring.raft_node.peers.shared_secret import Secret, Side
+from uring.raft_node.raft.encoding import DecodeError
+from uring.raft_node.raft.messages import Append
+from uring.raft_node.raft.storage import data_size
+from uring.utils.reactor.sockets import write_now
+
+UNACKNOWLEDGED_MILLISECONDS = 5000
+"""The kernel closes a connection if the peer does not acknowledge sent bytes within this time."""
+
+BUFFER_BYTES = 1 << 20
+"""The size of a read or a write.  With Twisted's 64 and 128 KiB, a large batch would need many
+iterations of the reactor."""
+
+_TLS_RECORD = b"\x16\x03"
+"""The first bytes of a TLS handshake."""
+
+
+@implementer(IPushProducer)
+class PeerConnection(Protocol):
+    """A connection that this node has dialled (``dialled`` is the address) or accepted (None).
+
+    The dialling side sends its hello first, then the accepting side.  If there is a shared secret,
+    both sides then send a proof (see :mod:`uring.raft_node.peers.shared_secret`), and only after that is the
+    content of the hellos checked.  Finally the dialling side confirms with an empty frame of
+    messages, so that both sides know that they have accepted each other.
+    """
+
+    def __init__(self, owner: Any, dialled: str | None) -> None:
+        self.owner = owner
+        self.dialled = dialled
+        self.where = dialled or "?"
+        """The address that was dialled, or the IP address of the other side."""
+        self.claims: Hello | None = None
+        """The hello of the other side, which is not authenticated."""
+        self.peer: Hello | None = None
+        """The hello of the other side after it was accepted."""
+        self.refusal: HelloRefused | None = None
+        """The reason why one side has refused the other."""
+        self._tls: Any = None
+        """The TLS state (OpenSSL.SSL.Connection), if TLS is used."""
+        self.is_ready = False
+        self._decoder = FrameDecoder(HELLO_BYTES_MAX)
+        self._on_frame: Callable[[bytes], None] = self._on_hello
+        self._side: Side = "accepted" if dialled is None else "dialled"
+        self._other_side: Side = "dialled" if dialled is None else "accepted"
+        self._hellos: dict[Side, bytes] = {}
+        """The encoded hello of each side."""
+        self._proven: Secret | None = None
+        """The secret that the other side has proven."""
+        self._received: list[PeerMessage] = []
+        self._deadline: float | None = None
+        self._outbox: deque[bytes] = deque()
+        self._outbox_bytes = 0
+        self._paused = False
+        self._closed = False
+
+    # -- opening and closing ---------------------------------------------------------------------
+
+    def connectionMade(self) -> None:
+        transport: Any = self.transport
+        if self.dialled is None:
+            self.where = str(getattr(transport.getPeer(), "host", transport.getPeer()))
+        self._deadline = self.owner.clock.seconds() + self.owner.limits.hello_seconds
+        transport.registerProducer(self, True)
+        _set_socket_options(transport)
+        self.owner.opened(self)
+        if self.dialled is not None:
+            transport.write(MAGIC)
+        if self.owner.tls is not None:
+            transport.startTLS(self.owner.tls)
+            self._tls = transport.protocol.getHandle()
+        if self.dialled is not None:
+            self._send_hello()
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self._closed = True
+        self._on_frame = lambda frame: None  # a bound method would be a reference cycle
+        if self._tls is not None and not self.is_ready:
+            problem = getattr(self._tls, "certificate_problem", None)
+            problem = problem or self.owner.tls.failure_of(reason)
+            if problem is not None:
+                self.owner.failed(self, "tls", problem)
+        self.owner.closed(self, reason)
+
+    def close(self) -> None:
+        """Close the connection at once, without sending the waiting frames."""
+        self._closed = True
+        transport: Any = self.transport
+        if transport is not None:
+            transport.abortConnection()
+
+    def _fail(self, problem: object) -> None:
+        self.owner.failed(self, "closed", str(problem))
+        self.close()
+
+    def check_deadline(self, now: float) -> None:
+        """Close the connection if a hello or a frame is overdue."""
+        if self._deadline is not None and now >= self._deadline:
+            self._fail("no complete frame" if self.is_ready else "no complete hello")
+
+    # -- receiving -------------------------------------------------------------------------------
+
+    def dataReceived(self, data: bytes) -> None:
+        if self._closed:
+            return
+        has_frame = False
+        try:
+            for frame in self._decoder.feed(data):
+                has_frame = True
+                self._on_frame(frame)
+                if self._closed:
+                    return
+        except (FrameError, DecodeError) as problem:
+            is_tls = self.claims is None and data.startswith(_TLS_RECORD)
+            self._fail("it speaks TLS; start this node with --peer-ca, too" if is_tls else problem)
+            return
+        if self.is_ready:
+            self._deliver()
+            if self._decoder.is_empty:
+                self._deadline = None
+            elif has_frame or self._deadline is None:
+                self._deadline = self.owner.clock.seconds() + self.owner.limits.frame_seconds
+
+    def _on_message_frame(self, frame: bytes) -> None:
+        assert self.peer is not None
+        messages = decode_messages(frame)
+        own, peer = self.owner.node_id, self.peer.node_id
+        for message in messages:
+            if message.from_ != peer or message.to != own:
+                raise DecodeError(
+                    f"a message {message.from_} -> {message.to} on the connection "
+                    f"of node {peer} with node {own}"
+                )
+        self._received += messages
+
+    def _deliver(self) -> None:
+        """Pass on the messages of all received frames together, which saves turns of the node."""
+        messages, self._received = self._received, []
+        if messages and self.peer is not None:
+            self.owner.on_messages(self.peer.node_id, messages)
+
+    # -- hellos ----------------------------------------------------------------------------------
+
+    def _send_hello(self) -> None:
+        hello, secret = self.owner.me(), self.owner.secret
+        if secret is not None:
+            hello = msgspec.structs.replace(hello, nonce=secret.nonce())
+        self._hellos[self._side] = self._send_greeting(hello)
+
+    def _send_greeting(self, greeting: Greeting) -> bytes:
+        encoded = encode_hello(greeting)
+        self._write(encode_frame(encoded, HELLO_BYTES_MAX))
+        return encoded
+
+    def _on_hello(self, frame: bytes) -> None:
+        hello = decode_hello(frame)
+        if isinstance(hello, HelloRefused):
+            self._refused_by_peer(hello)
+            return
+        if not isinstance(hello, Hello):
+            raise DecodeError("a proof before a hello")
+        self.claims = hello
+        self._hellos[self._other_side] = frame
+        refusal = self._objection(hello)
+        if refusal is not None:
+            self._refuse(refusal)
+        elif self.owner.secret is None:
+            self._authenticated(hello)
+        else:
+            self._on_frame = self._on_proof
+            if self.dialled is None:
+                self._send_hello()
+            else:
+                self._send_proof(self.owner.secret.for_dialling(self.dialled))
+
+    def _objection(self, hello: Hello) -> HelloRefused | None:
+        """Check the version and the means of authentication, but not the cluster."""
+        if common_version(hello) is None:
+            newest = max(hello.version, hello.newest)
+            return HelloRefused(
+                "version",
+                f"versions {hello.version} to {newest} of the protocol are not spoken here, "
+                f"{OLDEST} to {NEWEST} are: upgrade the older node, by way of a release between "
+                "the two if there is one",
+            )
+        if self.owner.tls is not None:
+            problem = self.owner.tls.objection(self.transport, hello.node_id)
+            if problem is not None:
+                return HelloRefused("certificate", problem)
+        if bool(hello.nonce) != (self.owner.secret is not None):
+            return HelloRefused(
+                "secret", "one side has a --peer-secret-file, the other has none; give it to both"
+            )
+        return None
+
+    def _send_proof(self, secret: Secret) -> None:
+        hellos = self._hellos
+        self._send_greeting(Proof(secret.prove(self._side, hellos["dialled"], hellos["accepted"])))
+
+    def _on_proof(self, frame: bytes) -> None:
+        proof, secret, hellos = decode_hello(frame), self.owner.secret, self._hellos
+        if isinstance(proof, HelloRefused):
+            if proof.code == "secret" and self.dialled is not None:
+                secret.refused_at(self.dialled)
+            self._refused_by_peer(proof)
+            return
+        if secret is None or self.claims is None or not isinstance(proof, Proof):
+            raise DecodeError("no proof after the hellos")
+        self._proven = secret.proven_by(
+            proof.mac, self._other_side, hellos["dialled"], hellos["accepted"]
+        )
+        if self._proven is not None:
+            self._authenticated(self.claims)
+        else:
+            self._refuse(HelloRefused("secret", "its peer secret differs from this node's"))
+
+    def _authenticated(self, hello: Hello) -> None:
+        """Check the content of the hello, which is now authenticated."""
+        refusal = self.owner.check(hello)
+        if refusal is not None:
+            self._refuse(refusal)
+            return
+        # Before the confirmation, because it would replace the right connection to that node.
+        if self.dialled is not None and self.owner.is_misled(self.dialled, hello):
+            self.close()
+            return
+        self.peer = hello
+        if self.dialled is not None:
+            self._write(encode_frame(encode_messages([]), self.owner.limits.frame_bytes))
+            self._become_ready(hello)
+            return
+        self._on_frame = self._on_confirmation
+        if self._proven is None:
+            self._send_hello()
+        else:
+            self._send_proof(self._proven)
+
+    def _on_confirmation(self, frame: bytes) -> None:
+        """Process the first frame of messages of the dialling side, or its refusal."""
+        assert self.peer is not None
+        try:
+            answer = decode_hello(frame)
+        except DecodeError:
+            self._become_ready(self.peer)
+            self._on_message_frame(frame)
+            return
+        if not isinstance(answer, HelloRefused):
+            raise DecodeError("a second hello")
+        self._refused_by_peer(answer)
+
+    def _become_ready(self, hello: Hello) -> None:
+        self.is_ready = True
+        self._deadline = None
+        self._decoder.limit = self.owner.limits.frame_bytes
+        self._on_frame = self._on_message_frame
+        self._hellos.clear()
+        transport: Any = self.transport
+        transport.bufferSize = transport.SEND_LIMIT = BUFFER_BYTES
+        self.owner.ready(self, hello)
+
+    def _refuse(self, refusal: HelloRefused) -> None:
+        """Send the reason, ignore all further data, and close the connection."""
+        self.refusal = refusal
+        self._send_greeting(refusal)
+        self._closed = True
+        self.owner.refused(self, refusal, by_peer=False)
+        transport: Any = self.transport
+        transport.unregisterProducer()
+        transport.loseConnection()
+
+    def _refused_by_peer(self, refusal: HelloRefused) -> None:
+        self.refusal = refusal
+        self.owner.refused(self, refusal, by_peer=True)
+        self.close()
+
+    # -- sending ---------------------------------------------------------------------------------
+
+    def send(self, messages: Sequence[PeerMessage]) -> bool:
+        """Send ``messages``; False if some were dropped because too much data is waiting.
+
+        Large lists are split before they are encoded, so the waiting data exceeds its limit by at
+        most one message or one buffer, and dropped messages take no memory.
+        """
+        limits, half = self.owner.limits, len(messages) // 2
+        if self._outbox_bytes > limits.outbox_bytes or self._closed:
+            return False
+        if not half or _entry_bytes(messages) <= BUFFER_BYTES:
+            payload = encode_messages(messages)
+            if len(payload) <= limits.frame_bytes:
+                self._write(encode_frame(payload, limits.frame_bytes))
+                return True
+        return half > 0 and self.send(messages[:half]) and self.send(messages[half:])
+
+    def _write(self, frame: bytes) -> None:
+        if self._paused:
+            self._outbox.append(frame)
+            self._outbox_bytes += len(frame)
+        else:
+            write_now(self.transport, frame)
+
+    def pauseProducing(self) -> None:
+        self._paused = True
+
+    def resumeProducing(self) -> None:
+        self._paused = False
+        while self._outbox and not self._paused:
+            frame = self._outbox.popleft()
+            self._outbox_bytes -= len(frame)
+            self.transport.write(frame)  # type: ignore[union-attr]
+
+    def stopProducing(self) -> None:
+        self._outbox.clear()
+        self._outbox_bytes = 0
+
+
+def _entry_bytes(messages: Sequence[PeerMessage]) -> int:
+    """Return the size of the entries in ``messages``.  Other large messages are sent alone."""
+    return sum([data_size(each.entries) for each in messages if type(each) is Append])
+
+
+def _set_socket_options(transport: Any) -> None:
+    """Send small frames at once, and let the kernel detect a peer that is gone."""
+    if hasattr(transport, "setTcpNoDelay"):
+        transport.setTcpNoDelay(True)
+        transport.setTcpKeepAlive(True)
+    handle: Any = getattr(transport, "getHandle", lambda: None)()
+    is_tcp = isinstance(handle, socket.socket) and handle.family != socket.AF_UNIX
+    if is_tcp and hasattr(socket, "TCP_USER_TIMEOUT"):
+        handle.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_MILLISECONDS)

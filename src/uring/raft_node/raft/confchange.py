@@ -1,0 +1,218 @@
+"""Configurations, and the changes that are allowed.
+
+A configuration has one majority, or two while it is joint (paper, section 6), and learners, which
+receive all entries but do not vote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from copy import copy
+
+from attrs import Factory, define, evolve
+
+from uring.raft_node.raft.progress import Inflights, Progress
+from uring.raft_node.raft.quorum import VoteResult, committed_index, vote_result
+from uring.raft_node.raft.types import ConfChangeKind, ConfChangeSingle, ConfState
+
+
+class ConfChangeError(ValueError):
+    """The current configuration does not allow a membership change."""
+
+
+@define
+class Configuration:
+    """The voters and the learners; the fields are those of :class:`ConfState`."""
+
+    incoming: set[int] = Factory(set)
+    outgoing: set[int] = Factory(set)
+    learners: set[int] = Factory(set)
+    learners_next: set[int] = Factory(set)
+    auto_leave: bool = False
+
+    @property
+    def is_joint(self) -> bool:
+        """True if there are two majorities."""
+        return bool(self.outgoing)
+
+    @property
+    def voters(self) -> set[int]:
+        return self.incoming | self.outgoing
+
+    def conf_state(self) -> ConfState:
+        return ConfState(
+            voters=tuple(sorted(self.incoming)),
+            learners=tuple(sorted(self.learners)),
+            voters_outgoing=tuple(sorted(self.outgoing)),
+            learners_next=tuple(sorted(self.learners_next)),
+            auto_leave=self.auto_leave,
+        )
+
+    def vote_result(self, votes: Mapping[int, bool]) -> VoteResult:
+        """Return the result of a vote: won if both majorities are, lost as soon as one is."""
+        results = {vote_result(self.incoming, votes), vote_result(self.outgoing, votes)}
+        if len(results) == 1:
+            return results.pop()
+        return VoteResult.LOST if VoteResult.LOST in results else VoteResult.PENDING
+
+    def committed_index(self, acked: Mapping[int, int]) -> int:
+        """Return the greatest index that every majority has acknowledged."""
+        return min(committed_index(self.incoming, acked), committed_index(self.outgoing, acked))
+
+
+ProgressMap = dict[int, Progress]
+Changed = tuple[Configuration, ProgressMap]
+
+
+@define
+class Changer:
+    """Creates new configurations from the current one, which it does not modify.
+
+    All methods raise :exc:`ConfChangeError`.  ``last_index`` is the first index that is sent to a
+    new member; the limits are those of its window.
+    """
+
+    config: Configuration
+    progress: ProgressMap
+    last_index: int
+    max_inflight_messages: int
+    max_inflight_bytes: int
+
+    def enter_joint(self, auto_leave: bool, changes: Iterable[ConfChangeSingle]) -> Changed:
+        """Keep the current voters as the outgoing half, and apply ``changes`` to the incoming."""
+        new = self._copy()
+        if new.config.is_joint:
+            raise ConfChangeError("config is already joint")
+        if not new.config.incoming:
+            raise ConfChangeError("can't make a zero-voter config joint")
+        new.config.outgoing = set(new.config.incoming)
+        new._apply(changes)
+        new.config.auto_leave = auto_leave
+        return new._checked()
+
+    def leave_joint(self) -> Changed:
+        """Remove the outgoing half; its voters in ``learners_next`` become learners."""
+        new = self._copy()
+        config, progress = new.config, new.progress
+        if not config.is_joint:
+            raise ConfChangeError("can't leave a non-joint config")
+        for node in config.learners_next:
+            config.learners.add(node)
+            progress[node].is_learner = True
+        config.learners_next = set()
+        for node in config.outgoing - config.incoming - config.learners:
+            del progress[node]
+        config.outgoing = set()
+        config.auto_leave = False
+        return new._checked()
+
+    def simple(self, changes: Iterable[ConfChangeSingle]) -> Changed:
+        """Apply ``changes`` that add or remove at most one voter (thesis 4.1)."""
+        new = self._copy()
+        if new.config.is_joint:
+            raise ConfChangeError("can't apply simple config change in joint config")
+        new._apply(changes)
+        if len(new.config.incoming ^ self.config.incoming) > 1:
+            raise ConfChangeError("more than one voter changed without entering joint config")
+        return new._checked()
+
+    def restore(self, conf_state: ConfState) -> Changed:
+        """Return the configuration of ``conf_state``, whatever the current one is."""
+        config = Configuration(
+            set(conf_state.voters),
+            set(conf_state.voters_outgoing),
+            set(conf_state.learners),
+            set(conf_state.learners_next),
+            conf_state.auto_leave,
+        )
+        new = evolve(self, config=config, progress={})
+        for node in config.voters | config.learners:
+            new._add_progress(node, is_learner=node in config.learners)
+        return new._checked()
+
+    def _copy(self) -> Changer:
+        """Return a copy to change.  It shares the Appends in flight, which it does not change."""
+        config = self.config
+        return evolve(
+            self,
+            config=Configuration(
+                set(config.incoming),
+                set(config.outgoing),
+                set(config.learners),
+                set(config.learners_next),
+                config.auto_leave,
+            ),
+            progress={node: copy(each) for node, each in self.progress.items()},
+        )
+
+    def _apply(self, changes: Iterable[ConfChangeSingle]) -> None:
+        for change in changes:
+            if change.node_id == 0:
+                # An application rejects a step of a committed change by setting its node to 0.
+                continue
+            if change.kind is ConfChangeKind.ADD_NODE:
+                self._make_voter(change.node_id)
+            elif change.kind is ConfChangeKind.ADD_LEARNER:
+                self._make_learner(change.node_id)
+            elif change.kind is ConfChangeKind.REMOVE_NODE:
+                self._remove(change.node_id)
+        if not self.config.incoming:
+            raise ConfChangeError("removed all voters")
+
+    def _make_voter(self, node: int) -> None:
+        self.config.incoming.add(node)
+        if node not in self.progress:
+            self._add_progress(node, is_learner=False)
+            return
+        self.progress[node].is_learner = False
+        self.config.learners.discard(node)
+        self.config.learners_next.discard(node)
+
+    def _make_learner(self, node: int) -> None:
+        config, current = self.config, self.progress.get(node)
+        if current is None:
+            config.learners.add(node)
+            self._add_progress(node, is_learner=True)
+            return
+        if current.is_learner:
+            return
+        self._remove(node)
+        self.progress[node] = current
+        # A voter of the outgoing half becomes a learner only when the joint configuration ends.
+        if node in config.outgoing:
+            config.learners_next.add(node)
+        else:
+            current.is_learner = True
+            config.learners.add(node)
+
+    def _remove(self, node: int) -> None:
+        self.config.incoming.discard(node)
+        self.config.learners.discard(node)
+        self.config.learners_next.discard(node)
+        if node not in self.config.outgoing:
+            self.progress.pop(node, None)
+
+    def _add_progress(self, node: int, is_learner: bool) -> None:
+        self.progress[node] = Progress(
+            id=node,
+            next=max(self.last_index, 1),
+            inflights=Inflights(self.max_inflight_messages, self.max_inflight_bytes),
+            is_learner=is_learner,
+            # Otherwise a check of the quorum could depose the leader before the node can respond.
+            recent_active=True,
+        )
+
+    def _checked(self) -> Changed:
+        """Return the configuration and the progress if they are consistent."""
+        config, progress = self.config, self.progress
+        if (
+            progress.keys() != config.voters | config.learners
+            or 0 in progress
+            or config.voters & config.learners
+            or not config.learners_next <= config.outgoing - config.incoming
+            or any(each.is_learner != (node in config.learners) for node, each in progress.items())
+            or (config.auto_leave and not config.is_joint)
+            or (progress and not config.incoming)
+        ):
+            raise ConfChangeError(f"inconsistent configuration {config} of {sorted(progress)}")
+        return config, progress

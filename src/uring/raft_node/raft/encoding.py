@@ -1,0 +1,45 @@
+"""The binary encoding of log entries.
+
+The leader encodes an entry once.  Every log and every Append contain the same bytes.
+"""
+
+from __future__ import annotations
+
+import struct
+
+from zlib_ng.zlib_ng import crc32
+
+from uring.raft_node.raft.types import Entry, EntryKind
+
+_HEAD = struct.Struct(">QQBI")
+"""Term, index, kind, and the CRC-32 of these three and the data."""
+_CHECKED = struct.Struct(">QQB")
+_KINDS = {kind.value: kind for kind in EntryKind}
+
+
+class DecodeError(ValueError):
+    """The bytes are not a valid encoding."""
+
+
+def seal(term: int, index: int, kind: EntryKind, data: bytes) -> Entry:
+    """Return an entry with its record: a head of 21 bytes, then ``data``."""
+    crc = crc32(data, crc32(_CHECKED.pack(term, index, kind)))
+    return Entry(term, index, kind, data, _HEAD.pack(term, index, kind, crc) + data)
+
+
+def checksum_of(entry: Entry) -> int:
+    """Return the CRC-32 in the record of ``entry``, or 0 if it has no record."""
+    return int.from_bytes(entry.record[_CHECKED.size : _HEAD.size])
+
+
+def decode_entry(record: bytes) -> Entry:
+    """Return the entry of ``record``, including the record.  Raises :exc:`DecodeError`."""
+    if len(record) < _HEAD.size:
+        raise DecodeError(f"an entry of {len(record)} bytes is cut off")
+    term, index, kind, crc = _HEAD.unpack_from(record)
+    data = record[_HEAD.size :]
+    if crc != crc32(data, crc32(record[: _CHECKED.size])):
+        raise DecodeError(f"the entry at index {index} fails its checksum")
+    if kind not in _KINDS:
+        raise DecodeError(f"the entry at index {index} is of unknown kind {kind}")
+    return Entry(term, index, _KINDS[kind], data, record)

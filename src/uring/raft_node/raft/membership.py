@@ -1,0 +1,96 @@
+"""Membership changes (paper, section 6; thesis, chapter 4)."""
+
+from __future__ import annotations
+
+import msgspec
+
+from uring.raft_node.raft.confchange import Changed
+from uring.raft_node.raft.election import become_follower
+from uring.raft_node.raft.replication import (
+    broadcast_append,
+    maybe_commit,
+    maybe_send_append,
+    propose,
+)
+from uring.raft_node.raft.state import State
+from uring.raft_node.raft.types import (
+    NOBODY,
+    ConfChange,
+    ConfChangeTransition,
+    ConfState,
+    EntryKind,
+    Role,
+)
+
+_DECODER = msgspec.msgpack.Decoder(ConfChange)
+
+
+def encode_conf_change(change: ConfChange) -> bytes:
+    """Return the entry data for ``change``.
+
+    For leaving a joint configuration it is empty, because a leader never refuses empty data.
+    """
+    return b"" if change == ConfChange() else msgspec.msgpack.encode(change)
+
+
+def decode_conf_change(data: bytes) -> ConfChange:
+    """Return the change that is encoded in ``data``.  Raises :exc:`ValueError`."""
+    try:
+        return _DECODER.decode(data) if data else ConfChange()
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise ValueError(f"a membership change is malformed: {error}") from error
+
+
+def propose_conf_change(state: State, change: ConfChange, kind: EntryKind) -> int:
+    """Propose ``change``, or an empty entry if it is not allowed now; return the index.
+
+    Only one change is allowed at a time (thesis 4.1): the majorities of two may not overlap.
+    Raises :exc:`ProposalDropped`.
+    """
+    wants_leave = not change.changes
+    is_allowed = (
+        state.pending_conf_index <= state.log.applied and state.config.is_joint is wants_leave
+    )
+    if not is_allowed and not state.settings.disable_conf_change_validation:
+        return propose(state, [(EntryKind.NORMAL, b"")])
+    state.pending_conf_index = index = propose(state, [(kind, encode_conf_change(change))])
+    return index
+
+
+def apply_conf_change(state: State, change: ConfChange) -> ConfState:
+    """Apply ``change`` to the configuration and return the new one.
+
+    Raises :exc:`ConfChangeError` if that is not possible.  Then the node must stop, because the
+    same entry is in the log of every node.
+    """
+    config, progress = _changed(state, change)
+    conf_state = state.install(config, progress)
+    own = progress.get(state.id)
+    if state.role is not Role.LEADER:
+        return conf_state
+    if own is None or own.is_learner:
+        # A leader that is removed manages the cluster until the change is committed (paper, 6),
+        # and a change is committed before it is applied.
+        if state.settings.step_down_on_removal:
+            become_follower(state, state.term, NOBODY)
+        return conf_state
+    if maybe_commit(state):
+        # Fewer voters can have a higher committed index.
+        broadcast_append(state)
+    else:
+        for peer in state.peers:
+            maybe_send_append(state, peer, send_if_empty=False)
+    if state.lead_transferee != NOBODY and state.lead_transferee not in config.voters:
+        state.lead_transferee = NOBODY
+    return conf_state
+
+
+def _changed(state: State, change: ConfChange) -> Changed:
+    """Return the new configuration; several changes need a joint one (thesis 4.3)."""
+    changer, transition = state.changer(), change.transition
+    if transition is ConfChangeTransition.AUTO and not change.changes:
+        return changer.leave_joint()
+    if transition is ConfChangeTransition.AUTO and len(change.changes) == 1:
+        return changer.simple(change.changes)
+    auto_leave = transition is not ConfChangeTransition.JOINT_EXPLICIT
+    return changer.enter_joint(auto_leave, change.changes)

@@ -1,0 +1,71 @@
+"""Snapshots (paper, section 7): for followers that are too far behind, and installing one."""
+
+from __future__ import annotations
+
+from uring.raft_node.raft import divergence, invariants
+from uring.raft_node.raft.messages import AppendResponse, InstallSnapshot
+from uring.raft_node.raft.progress import Progress, ProgressState
+from uring.raft_node.raft.state import State
+from uring.raft_node.raft.storage import SnapshotTemporarilyUnavailable
+from uring.raft_node.raft.types import Role, Snapshot
+
+
+def maybe_send_snapshot(state: State, peer: Progress) -> bool:
+    """As a leader: send the newest snapshot if the follower is active; True if it was sent."""
+    if not peer.recent_active:
+        return False
+    try:
+        snapshot = state.log.newest_snapshot()
+    except SnapshotTemporarilyUnavailable:
+        return False
+    if snapshot.is_empty:
+        invariants.violated("7", f"entries that {peer.id} needs are gone without a snapshot")
+    peer.become_snapshot(snapshot.meta.index)
+    state.send(InstallSnapshot(to=peer.id, from_=state.id, term=state.term, snapshot=snapshot))
+    return True
+
+
+def report_snapshot(state: State, node: int, ok: bool) -> None:
+    """As a leader: the transport reports whether the follower has received its snapshot."""
+    peer = state.progress.get(node)
+    if state.role is not Role.LEADER or peer is None or peer.state is not ProgressState.SNAPSHOT:
+        return
+    if not ok:
+        # Otherwise the next probe would start after a snapshot that was never installed.
+        peer.pending_snapshot = 0
+    peer.become_probe()
+    # Wait for the response to the snapshot, or after a failure for that to the next heartbeat.
+    peer.paused = True
+
+
+def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
+    """As a follower: restore the snapshot if it is newer than the log, and acknowledge it."""
+    log, meta = state.log, message.snapshot.meta
+    divergence.check_position(log, meta.index, meta.term)
+    index = log.last_index if _restore(state, message.snapshot) else log.committed
+    state.send_after_append(
+        AppendResponse(
+            to=message.from_,
+            from_=state.id,
+            term=state.term,
+            index=index,
+            checksum=divergence.checksum(log, index),
+        )
+    )
+
+
+def _restore(state: State, snapshot: Snapshot) -> bool:
+    """Replace the log and the configuration by ``snapshot``; False if that is not necessary."""
+    meta, log = snapshot.meta, state.log
+    if meta.index <= log.committed:
+        return False
+    members = meta.conf_state
+    if state.id not in (*members.voters, *members.learners, *members.voters_outgoing):
+        return False
+    if log.matches(meta.index, meta.term):
+        # The log has all of these entries (figure 13, rule 6): only the commit index is new.
+        log.commit_to(meta.index)
+        return False
+    log.restore(snapshot)
+    state.restore_configuration(members)
+    return True

@@ -1,0 +1,357 @@
+"""The processing loop of the Raft core: send, write, apply and answer, always in this order.
+
+All messages and commands of one reactor iteration are stepped first.  Then everything that the core
+asks for is done at once: one batch for the disk thread, one frame for each peer, one transaction
+for the state machine, and the answers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from operator import attrgetter
+from typing import Any
+
+from attrs import define, field
+from twisted.internet.interfaces import IDelayedCall
+
+from uring.raft_node.components import Components
+from uring.raft_node.context import Context
+from uring.raft_node.raft.messages import AppendResponse, InstallSnapshot, Message, VoteResponse
+from uring.raft_node.raft.ready import Ready, StorageAppend
+from uring.raft_node.raft.types import Entry, EntryKind, HardState
+from uring.raft_node.requests.command_batches import SINGLE_COMMANDS
+from uring.raft_node.store.journal import JournalFull
+
+LOG_FAILED = "the log could not be written"
+
+TURN_SECONDS = 0.02
+"""After this time a turn lets the reactor handle other events."""
+WAIT_SECONDS = 0.002
+"""An idle node waits up to this long for a disk write, unless the last one took longer.  Waiting
+releases the interpreter lock, so the disk thread can run at once, and it saves an iteration of the
+reactor."""
+_ENTRIES = attrgetter("entries")
+
+
+@define(eq=False)
+class RaftLoop:
+    node: Components
+    context: Context
+    _call: IDelayedCall | None = field(default=None, init=False)
+    _appends: list[StorageAppend] = field(factory=list, init=False)
+    _unwritten_commit: HardState | None = field(default=None, init=False)
+    """A hard state with only a new commit index, which is written with the next entries."""
+    _is_writing: bool = field(default=False, init=False)
+    _notices: list[Message] = field(factory=list, init=False)
+    """The messages about a commit that are sent after its reply."""
+
+    # -- turns -----------------------------------------------------------------------------------
+
+    def schedule(self) -> None:
+        """Request a turn at the end of this reactor iteration."""
+        context = self.context
+        if self._call is None and context.runner.is_running:
+            self._call = context.clock.callLater(0, context.runner.guard, self.run)
+
+    def stop(self) -> None:
+        if self._call is not None and self._call.active():
+            self._call.cancel()
+        self._call = None
+
+    def run(self) -> None:
+        context, runner = self.context, self.context.runner
+        if not runner.is_running:
+            return
+        call, self._call = self._call, None
+        if call is not None and call.active():
+            call.cancel()
+        more, began = True, context.clock.seconds()
+        while more and runner.is_running:
+            # Commands that arrive while the leader's disk is writing are proposed together later.
+            # Otherwise each batch would cost a message to every follower, and its answer.
+            if not (self._is_writing and context.raft.is_leader):
+                self.node.proposer.propose_new()
+            self.node.renewals.send_if_due()
+            self._request_read_index()
+            self._take_ready()
+            more = self._write()  # first, because other nodes wait for it
+            if self.node.applier.waiting and runner.is_running:
+                more = self._apply() or more
+            if self._notices:
+                self._send_notices()
+            more = more and self._has_work()
+            if self.node.applier.can_apply or (
+                more and context.clock.seconds() - began > TURN_SECONDS
+            ):
+                self.schedule()  # such as for a long log after a restart
+                break
+        applied = context.directory.state.applied_index
+        if (
+            runner.is_running
+            and not context.installing
+            and (reads := self.node.reads.ready(applied))
+        ):
+            self.node.queries.run_all(reads)
+
+    def run_soon(self) -> None:
+        """Run a turn now, unless clients are likely to send more in this reactor iteration."""
+        if self._call is None and self._is_nearly_idle():
+            self.run()
+        else:
+            self.schedule()
+
+    def _is_nearly_idle(self) -> bool:
+        commands, reads = self.node.proposals.waiting, self.node.reads.waiting
+        return commands <= SINGLE_COMMANDS if not reads else commands + reads == 1
+
+    def _has_work(self) -> bool:
+        node = self.node
+        if self._appends or node.proposals.has_queued or node.reads.waiting:
+            return True
+        return self.context.raft.has_ready() or not self._is_only_commit(self._unwritten_commit)
+
+    def _take_ready(self) -> None:
+        raft = self.context.raft
+        while raft.has_ready():
+            ready = raft.ready()
+            if ready.soft_state is not None:
+                self.context.update_role()
+            if self._replies_first(ready):
+                self._notices += ready.messages
+            else:
+                self._send(ready.messages)
+            for state in ready.read_states:
+                self.node.reads.confirm(state.context, state.index)
+                self._request_read_index()  # for the reads that came in the meantime
+            if ready.append is not None:
+                self._appends.append(ready.append)
+                if ready.append.hard_state is not None and raft.is_leader:
+                    self.node.outgoing.committed(raft.lacking(raft.commit))
+            if ready.apply is not None:
+                self.node.applier.waiting.append(ready.apply)
+
+    def _replies_first(self, ready: Ready) -> bool:
+        """Tell whether ``ready`` only commits the entry that one client of the leader waits for."""
+        return (
+            ready.apply is not None
+            and len(ready.apply.entries) == 1
+            and ready.apply.entries[0].kind is EntryKind.NORMAL
+            and not (ready.append is not None and ready.append.entries)
+            and 0 < self.node.proposals.waiting <= SINGLE_COMMANDS
+            and self.context.raft.is_leader
+            and InstallSnapshot not in map(type, ready.messages)
+        )
+
+    def _send_notices(self) -> None:
+        notices, self._notices = self._notices, []
+        self.node.outgoing.send(notices)
+
+    def announce_commit(self) -> None:
+        """Send the commit index now, although it could wait."""
+        self._send_notices()
+        self.node.outgoing.flush()
+
+    def _request_read_index(self) -> None:
+        if self.node.reads.is_index_needed and self.context.raft.leader_id:
+            read_context = self.node.reads.next_context(self.context.clock.seconds())
+            if read_context is not None:
+                self.context.raft.read_index(read_context)
+
+    def _apply(self) -> bool:
+        """Apply a slice of what is committed; return whether that was anything."""
+        applier = self.node.applier
+        if applier.waiting and self.context.raft.installing_snapshot:
+            applier.drop_outdated()
+        if not applier.can_apply:
+            return False
+        outcomes = applier.apply_next()
+        self.node.on_applied(outcomes)
+        return bool(outcomes.entries)
+
+    def _send(self, messages: Iterable[Message]) -> None:
+        if not messages:
+            return
+        others: list[Message] = []
+        for message in messages:
+            if type(message) is InstallSnapshot:
+                self.node.transfers.send(message)
+            else:
+                others.append(message)
+        self.node.outgoing.send(others)
+
+    def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
+        """Send the messages that waited for the disk, then process those addressed to this node.
+
+        ``done`` makes the written entries readable.  Other nodes need not wait for this.
+        """
+        outgoing: list[Message] = []
+        local, own = [], self.context.id
+        for message in responses:
+            if message.to == own:
+                local.append(message)
+            else:
+                if outgoing and _includes(message, outgoing[-1]):
+                    outgoing.pop()
+                outgoing.append(message)
+        self._send(outgoing)
+        done()
+        for message in local:
+            self.context.raft.step(message)
+
+    # -- the log ---------------------------------------------------------------------------------
+
+    def _write(self) -> bool:
+        """Let the disk thread write all appended entries as one synced batch.
+
+        Return whether responses were delivered already.
+        """
+        if self._is_writing or not (
+            self._appends or not self._is_only_commit(self._unwritten_commit)
+        ):
+            return False
+        if self._appends and self._appends[0].snapshot is not None:
+            self.node.applier.drop_outdated()
+            self._install(self._appends.pop(0))
+            return False
+        if any(map(_ENTRIES, self._appends)) and self._is_throttled():
+            return False
+        hard_state, self._unwritten_commit = self._unwritten_commit, None
+        entries: list[Entry] = []
+        responses: list[Any] = []
+        while self._appends and self._appends[0].snapshot is None:
+            append = self._appends.pop(0)
+            hard_state = append.hard_state or hard_state
+            responses.extend(append.responses)
+            if append.entries:
+                _overwrite(entries, append.entries)
+        if not entries and self._is_only_commit(hard_state):
+            self._unwritten_commit = hard_state
+            self._deliver(responses)
+            return bool(responses)
+        self._write_batch(hard_state, entries, responses)
+        return not self._is_writing
+
+    def _write_batch(
+        self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
+    ) -> None:
+        context, disk = self.context, self.context.disk
+        try:
+            batch = context.directory.log.prepare(hard_state, entries)
+        except JournalFull:
+            self._wait_for_flush(hard_state, entries, responses)
+            return
+        self._is_writing = True
+
+        def written() -> None:
+            self._is_writing = False
+            self._deliver(responses, batch.done)
+            measures = context.measures
+            measures.log_write.observe(disk.last_duration)
+            measures.recent_log_writes.observe(disk.last_duration, context.clock.seconds())
+            measures.batch_entries.observe(len(entries))
+            if not is_awaited:
+                self.run()
+
+        is_awaited = self._can_block()
+        context.runner.run_in_thread(disk, batch, LOG_FAILED, written)
+        if is_awaited:
+            disk.wait(WAIT_SECONDS)
+            is_awaited = False
+
+    def _is_throttled(self) -> bool:
+        """Tell whether the queued entries must wait.  Elections and membership changes do not."""
+        appends = self._appends
+        self.node.compaction.flush_if_nearly_full()
+        if not self.node.compaction.is_throttled():
+            return False
+        hard_states = [self._unwritten_commit, *[append.hard_state for append in appends]]
+        has_vote = VoteResponse in [type(each) for append in appends for each in append.responses]
+        kinds = {entry.kind for append in appends for entry in append.entries if entry.data}
+        is_urgent = has_vote or not all(map(self._is_only_commit, hard_states))
+        return kinds == {EntryKind.NORMAL} and not is_urgent
+
+    def _can_block(self) -> bool:
+        """Tell whether the reactor can wait for the write without delaying a client's reply."""
+        node = self.node
+        allowed = SINGLE_COMMANDS if self.context.raft.is_leader and not node.applier.waiting else 0
+        is_fast = self.context.disk.last_duration < WAIT_SECONDS
+        return is_fast and node.proposals.waiting <= allowed and not node.reads.waiting
+
+    def _wait_for_flush(
+        self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
+    ) -> None:
+        """Write the entries after a flush of the database; new commands wait meanwhile."""
+        append = StorageAppend(
+            hard_state=hard_state,
+            entries=tuple(entries),
+            snapshot=None,
+            responses=tuple(responses),
+        )
+        self._appends.insert(0, append)
+        self.context.measures.journal_waits += 1
+        self._is_writing = True
+
+        def flushed() -> None:
+            self._is_writing = False
+            self.schedule()
+
+        self.node.compaction.flush(flushed)
+
+    def _is_only_commit(self, hard_state: HardState | None) -> bool:
+        """Tell whether only the commit index is new, which can wait for the next write.
+
+        After a restart the leader sends it again, or this node finds it when it leads; until then
+        its state may be older than before.  But the removal of a member must be durable before its
+        disk is wiped.  Otherwise a restarted node would wait for its vote forever.
+        """
+        saved = self.context.directory.log.hard_state
+        if hard_state is None:
+            return True
+        if (hard_state.term, hard_state.vote) != (saved.term, saved.vote):
+            return False
+        return not saved.commit < self.context.conf_index <= hard_state.commit
+
+    def _install(self, append: StorageAppend) -> None:
+        """Replace the state and the log by the received snapshot, then write what follows it."""
+        assert append.snapshot is not None
+        context, meta = self.context, append.snapshot.meta
+        job = self.node.transfers.install(meta)
+        self._unwritten_commit = None  # it belongs to the old log
+        self._is_writing = context.installing = True
+
+        def state_replaced() -> None:
+            job.done()
+            self.node.on_state_replaced()
+            batch = context.directory.log.prepare(append.hard_state, append.entries)
+
+            def written() -> None:
+                batch.done()
+                self._is_writing = context.installing = False
+                self.node.reads.ask_again()  # the core has dropped answers of unknown members
+                self.node.transfers.installed()
+                self.node.on_installed()
+                context.log.info("snapshot installed up to index {index}", index=meta.index)
+                self._deliver(append.responses)
+                self.schedule()
+
+            context.runner.run_in_thread(context.disk, batch, LOG_FAILED, written)
+
+        context.runner.run_in_thread(
+            context.disk, job, "a snapshot could not be installed", state_replaced
+        )
+
+
+def _includes(newer: Any, older: Any) -> bool:
+    """Tell whether both messages acknowledge entries, so that the newer one is enough."""
+    if type(newer) is not AppendResponse or type(older) is not AppendResponse:
+        return False
+    is_same = (newer.to, newer.term) == (older.to, older.term)
+    return is_same and not (newer.reject or older.reject) and newer.index >= older.index
+
+
+def _overwrite(entries: list[Entry], newer: Sequence[Entry]) -> None:
+    """Append ``newer``, and remove the entries that it replaces."""
+    if entries and newer[0].index <= entries[-1].index:
+        keep = newer[0].index - entries[0].index
+        del entries[max(0, keep) :]
+    entries.extend(newer)

@@ -1,0 +1,428 @@
+"""Commands of this node's clients: queued, proposed in batches, answered when applied.
+
+A batch keeps its sequence number until it is answered or times out.  So it can be proposed again
+after a lost message or a change of leader, and the state machine applies it only once.
+
+A batch names the revision of the tokens that its commands were checked against, and has no effect
+if the tokens have changed when it is applied.  Its commands are then checked and queued again.
+
+If an entry uses up its budget, its remaining commands are postponed, and so are all batches that
+were made before this node knew of that.  They are queued again in their order, but the client that
+has used up the budget then waits behind the others.  A batch that has overtaken an earlier one is
+postponed in the same way.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import insort
+from collections import deque
+from collections.abc import Callable, Sequence
+from operator import attrgetter
+from typing import Any, TypeAlias
+
+from attrs import define, field
+from msgspec import Struct
+from msgspec.structs import replace
+
+from uring.core.engine.callbacks import Check, Done, Retryable, call_back, one_by_one, with_refusals
+from uring.core.engine.metrics import Measures
+from uring.core.keyspace.batch_deduplication import WINDOW
+from uring.core.keyspace.commands import Command, GrantUnused, Once, Txn, unwrapped
+from uring.core.keyspace.entry_encoding import ProposalError, decode_commands, encode_commands, join
+from uring.core.keyspace.limits import COMMAND_BYTES_MAX
+from uring.core.keyspace.state_machine import Applied
+from uring.core.keyspace.txn_validation import count_parts
+from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, UringError
+from uring.raft_node.settings import NodeSettings
+
+BATCH_COMMANDS_MAX = 2048
+"""Commands in one entry.  Applying that many takes about 10 ms."""
+BATCH_PARTS_MAX = 4096
+"""Comparisons and operations of the transactions in one entry, unless a single one has more."""
+BATCH_BYTES_MAX = 1024 * 1024
+"""Bytes of encoded commands in one entry, unless a single command is larger."""
+SINGLE_COMMANDS = 2
+"""So many commands may be a single call of one client: that for a lock has two."""
+REST_SECONDS = 1.0
+"""The longest time that postponed commands wait for the store to write the earlier changes."""
+
+Complete: TypeAlias = Callable[[Done, Sequence[Any]], None]
+"""Answers a request after it has read the values that its results lack."""
+
+
+class QueuedCommands(Struct, eq=False):
+    """Commands of one request, which are proposed in the same batch."""
+
+    data: bytes
+    count: int
+    done: Done
+    deadline: float
+    check: Check | None
+    """None for commands of the node itself, which need no token."""
+    number: int
+    """The place among all requests to this process."""
+    client: object
+    """Requests with the same client keep their order."""
+    parts: int
+    is_slow: bool = False
+    """Whether its client has used up the budget of an entry, and is likely to do so again."""
+    is_repeatable: bool = False
+    """Whether its client can repeat it at another node, and has no answer yet."""
+
+
+class Batch(Struct):
+    """One entry that has no answer yet.  Its deadline is that of the newest command."""
+
+    sequence: int
+    data: bytes
+    requests: list[QueuedCommands]
+    count: int
+    size: int
+    proposed: float
+    deadline: float
+    tokens: int
+    """The revision of the tokens that its commands were checked against."""
+    repeated: bool = False
+    """Whether it was proposed more than once, so that a refusal may concern only one copy."""
+
+
+@define
+class Proposals:
+    settings: NodeSettings
+    incarnation: int
+    """The number of this process among those with the same data directory; never 0."""
+    seconds: Callable[[], float]
+    measures: Measures = field(factory=Measures)
+    tokens: int = 0
+    """The revision of the tokens that this node has applied."""
+    version: Callable[[], int] = lambda: 1
+    """Returns the cluster version whose rules apply to new batches."""
+    has_room: Callable[[], bool] = lambda: True
+    """Tells whether the store has written the earlier changes."""
+    complete: Complete = call_back
+    _queue: deque[QueuedCommands] = field(factory=deque, init=False)
+    _batches: dict[int, Batch] = field(factory=dict, init=False)
+    """By sequence number, ascending."""
+    _sequence: int = field(default=0, init=False)
+    _requests: int = field(default=0, init=False)
+    _awaited: int = field(default=0, init=False)
+    """No batch is made until those up to this sequence number are settled."""
+    _slow_clients: set[object] = field(factory=set, init=False)
+    """The clients that go to the end of the queue then."""
+    _rest_until: float = field(default=0.0, init=False)
+    """Until this time, they stay there unless the store has room."""
+    waiting: int = field(default=0, init=False)
+    waiting_bytes: int = field(default=0, init=False)
+
+    @property
+    def has_queued(self) -> bool:
+        """Whether some of the waiting commands are in no batch yet."""
+        return bool(self._queue)
+
+    def add(
+        self,
+        commands: Sequence[Command],
+        done: Done,
+        check: Check | None = None,
+        client: object = None,
+    ) -> None:
+        """Queue ``commands`` for one batch, in this order; each on its own if that is impossible.
+
+        A command is answered at once if too many wait, or if it is invalid or too large.
+        """
+        problem = self._enqueue(commands, done, check, client or done)
+        if problem is None:
+            return
+        if len(commands) == 1:
+            call_back(done, [problem])
+        else:
+            one_by_one(
+                lambda command, each: self.add(command, each, check, client or done), commands, done
+            )
+
+    def _enqueue(
+        self, commands: Sequence[Command], done: Done, check: Check | None, client: object
+    ) -> UringError | None:
+        count, settings = len(commands), self.settings
+        assert count
+        try:
+            data = encode_commands(commands)
+        except ProposalError as problem:
+            return BadRequest(str(problem))
+        if len(data) > (COMMAND_BYTES_MAX if count == 1 else BATCH_BYTES_MAX):
+            return BadRequest(f"the command exceeds {COMMAND_BYTES_MAX} bytes")
+        parts = _count_parts(commands)
+        waiting, size = self.waiting + count, self.waiting_bytes + len(data)
+        is_full = waiting > settings.waiting_commands or size > settings.waiting_bytes
+        if is_full or count > BATCH_COMMANDS_MAX or (count > 1 and parts > BATCH_PARTS_MAX):
+            return Overloaded("too many commands are waiting on this node; try again later")
+        self.waiting, self.waiting_bytes = waiting, size
+        deadline = self.seconds() + settings.request_timeout
+        self._requests = number = self._requests + 1
+        request = QueuedCommands(data, count, done, deadline, check, number, client, parts)
+        request.is_repeatable = _is_repeatable(commands)
+        self._queue.append(request)
+        return None
+
+    def next_batch(self) -> tuple[int, bytes] | None:
+        """Make a batch of queued commands and return its sequence number and its encoding.
+
+        Return None if nothing is queued, or while the queue must wait: the state machine can tell
+        only :data:`~uring.core.keyspace.batch_deduplication.WINDOW` unanswered batches apart, and a
+        batch that will be postponed, or refused because the tokens have changed, must be repeated
+        first.
+        """
+        if not self._queue:
+            return None
+        floor = next(iter(self._batches), self._sequence + 1)
+        if self._sequence + 1 - floor >= WINDOW or floor <= self._awaited:
+            return None
+        if self._batches and self._batches[floor].tokens != self.tokens:
+            return None
+        if self._slow_clients:
+            self._move_back_slow_clients()
+            if self.has_room() or self.seconds() >= self._rest_until:
+                self._slow_clients.clear()
+            elif self._queue[0].client in self._slow_clients:
+                return None  # otherwise the store would fall behind, and everybody would wait
+        requests, count, size = self._dequeue()
+        self._sequence = sequence = self._sequence + 1
+        if requests[0].is_slow:
+            self._awaited = sequence  # later batches would only be postponed
+        commands, node_id = [each.data for each in requests], self.settings.node_id
+        data = join(
+            node_id, self.incarnation, sequence, floor, count, commands, self.tokens, self.version()
+        )
+        self._batches[sequence] = Batch(
+            sequence=sequence,
+            data=data,
+            requests=requests,
+            count=count,
+            size=size,
+            proposed=self.seconds(),
+            deadline=requests[-1].deadline,
+            tokens=self.tokens,
+        )
+        return sequence, data
+
+    def _dequeue(self) -> tuple[list[QueuedCommands], int, int]:
+        queue = self._queue
+        taken = [queue.popleft()]
+        count, size, parts = taken[0].count, len(taken[0].data), taken[0].parts
+        # A batch times out with its newest command, so the oldest one must not be much older.
+        latest = taken[0].deadline + self.settings.request_timeout / 10
+        while queue and queue[0].deadline <= latest and queue[0].is_slow == taken[0].is_slow:
+            more, larger = count + queue[0].count, size + len(queue[0].data)
+            parts += queue[0].parts
+            if more > BATCH_COMMANDS_MAX or larger > BATCH_BYTES_MAX or parts > BATCH_PARTS_MAX:
+                break
+            taken.append(queue.popleft())
+            count, size = more, larger
+        return taken, count, size
+
+    def _move_back_slow_clients(self) -> None:
+        """Let other clients go first.  The time-out begins again, as the others make progress."""
+        clients = self._slow_clients
+        slow = [each for each in self._queue if each.client in clients]
+        self._queue = deque(each for each in self._queue if each.client not in clients)
+        for each in slow:
+            self._requests = each.number = self._requests + 1
+            each.deadline, each.is_slow = self.seconds() + self.settings.request_timeout, True
+        self._queue.extend(slow)
+
+    def tokens_changed(self, revision: int) -> None:
+        self.tokens = revision
+        waiting, self._queue = self._queue, deque()
+        allowed = [each for each in map(self._still_allowed, waiting) if each is not None]
+        # The callback of a refused command may have queued another one.
+        self._queue.extendleft(reversed(allowed))
+
+    def _still_allowed(self, request: QueuedCommands) -> QueuedCommands | None:
+        """Return the commands that the present tokens allow; refuse the others."""
+        if request.check is None:
+            return request
+        commands = decode_commands(request.count, request.data)
+        problems = request.check(commands)
+        allowed = [each for each, problem in zip(commands, problems, strict=True) if not problem]
+        if len(allowed) == len(commands):
+            return request
+        data = encode_commands(allowed)
+        self.waiting -= len(commands) - len(allowed)
+        self.waiting_bytes -= len(request.data) - len(data)
+        done = with_refusals(problems, request.done)
+        if not allowed:
+            call_back(done, ())
+            return None
+        return replace(request, data=data, count=len(allowed), done=done)
+
+    def _repeat(self, request: QueuedCommands) -> None:
+        """Queue commands again that had no effect, before those that came later."""
+        self.waiting += request.count
+        self.waiting_bytes += len(request.data)
+        allowed = self._still_allowed(request)
+        if allowed is not None:
+            insort(self._queue, allowed, key=attrgetter("number"))
+
+    def resolve(self, applied: Applied) -> None:
+        """Answer an applied batch, if it is one of this process."""
+        if applied.proposer != self.settings.node_id or applied.incarnation != self.incarnation:
+            return
+        batch = self._remove(applied.sequence)
+        if batch is None:
+            return
+        self.measures.commit.observe(self.seconds() - batch.proposed)
+        results = applied.results
+        if results is None or len(results) > batch.count:
+            # Applied before, at an index that this node has skipped by installing a snapshot.
+            reason = "this node installed a snapshot meanwhile; read before you write again"
+            self._answer(batch.requests, OutcomeUnknown(reason))
+            return
+        if applied.is_postponed:
+            self._awaited = self._sequence
+        place, complete = 0, self.complete if applied.has_omitted else call_back
+        for each in batch.requests:
+            found: list[Any] = results[place : place + each.count]
+            place += each.count
+            if not found:
+                self._repeat(each)
+                continue
+            if applied.is_postponed and place >= len(results):
+                self._slow_clients.add(each.client)
+                self._rest_until = self.seconds() + REST_SECONDS
+                if len(found) < each.count:
+                    self._repeat(_rest_of(each, found, complete))
+                    continue
+            if len(found) < each.count:
+                error = Unavailable("the tokens have changed meanwhile; nothing was done")
+                found += [error] * (each.count - len(found))
+            complete(each.done, found)
+
+    def refuse(self, sequence: int, error: UringError) -> bool:
+        """Answer a batch that was not accepted for the log with ``error``.
+
+        Return False if it keeps waiting because it was proposed more than once: another copy may
+        have been accepted.
+        """
+        batch = self._batches.get(sequence)
+        if batch is not None and batch.repeated:
+            return False
+        if batch is not None:
+            self._remove(sequence)
+            self._answer(batch.requests, error)
+        return True
+
+    def unanswered(self, sequence: int) -> bytes | None:
+        """Return the encoding of a batch, or None if it was answered."""
+        batch = self._batches.get(sequence)
+        return None if batch is None else batch.data
+
+    def unresolved(self, older_than: float = 0.0) -> list[tuple[int, bytes]]:
+        """Return the batches that were last proposed ``older_than`` seconds ago, or earlier."""
+        now = self.seconds()
+        again = [batch for batch in self._batches.values() if now - batch.proposed >= older_than]
+        for batch in again:
+            batch.proposed = now
+            batch.repeated = True
+        return [(batch.sequence, batch.data) for batch in again]
+
+    def tick(self) -> None:
+        """Answer timed-out commands: Unavailable if never proposed, otherwise OutcomeUnknown."""
+        self._give_up(
+            self.seconds(),
+            Unavailable("the command could not be proposed in time, and was not carried out"),
+            OutcomeUnknown(
+                "the command was not committed in time, but may still take effect: read before "
+                "you write again"
+            ),
+        )
+
+    def answer_repeatable(self, reason: str) -> None:
+        """Let the clients that can repeat their commands do so at another node.
+
+        The commands keep their places, because later ones of their clients may depend on them.
+        """
+        error = OutcomeUnknown(f"{reason}; the command may still take effect")
+        proposed = [each for batch in self._batches.values() for each in batch.requests]
+        for each in [*proposed, *self._queue]:
+            if each.is_repeatable:
+                done, each.done, each.is_repeatable = each.done, lambda results: None, False
+                call_back(done, [error] * each.count)
+
+    def fail_all(self, reason: str) -> None:
+        unknown = OutcomeUnknown(f"{reason}; the command may still take effect")
+        self._give_up(math.inf, Unavailable(reason), unknown)
+
+    def fail_queued(self, error: Unavailable) -> None:
+        self._answer(self._drop_queued(math.inf), error)
+
+    def _give_up(self, now: float, unproposed: Unavailable, unknown: OutcomeUnknown) -> None:
+        """Answer the commands whose deadline is ``now`` or earlier."""
+        queued = self._drop_queued(now)
+        due = [batch for batch in self._batches.values() if batch.deadline <= now]
+        for batch in due:
+            self._remove(batch.sequence)
+        self._answer(queued, unproposed)
+        for batch in due:
+            self._answer(batch.requests, unknown)
+
+    def _drop_queued(self, now: float) -> list[QueuedCommands]:
+        dropped = []
+        while self._queue and self._queue[0].deadline <= now:
+            oldest = self._queue.popleft()
+            self.waiting -= oldest.count
+            self.waiting_bytes -= len(oldest.data)
+            dropped.append(oldest)
+        return dropped
+
+    def _remove(self, sequence: int) -> Batch | None:
+        batch = self._batches.pop(sequence, None)
+        if batch is not None:
+            self.waiting -= batch.count
+            self.waiting_bytes -= batch.size
+        return batch
+
+    def _answer(self, requests: Sequence[QueuedCommands], error: UringError) -> None:
+        for each in requests:
+            call_back(each.done, [error] * each.count)
+
+
+def _is_repeatable(commands: Sequence[Command]) -> bool:
+    """Tell whether the client can retry these commands at another node."""
+    for each in commands:
+        if isinstance(each, (Once, GrantUnused)):
+            return True
+    return isinstance(commands, Retryable)
+
+
+def _count_parts(commands: Sequence[Command]) -> int:
+    """Return the number of comparisons and operations in the transactions among ``commands``."""
+    parts = 0
+    for each in commands:
+        change = unwrapped(each)
+        if type(change) is Txn:
+            parts += count_parts(change)
+    return parts
+
+
+def _rest_of(request: QueuedCommands, results: list[Any], complete: Complete) -> QueuedCommands:
+    """Return the commands of ``request`` after the first ones, which have ``results``."""
+    rest = decode_commands(request.count, request.data)[len(results) :]
+    answer = request.done
+    if isinstance(answer, _Continued):  # one callback within the other could exceed the stack
+        results = answer.results + results
+        complete = answer.complete if complete is call_back else complete
+        answer = answer.done
+    done = _Continued(results, answer, complete)
+    return replace(request, data=encode_commands(rest), count=len(rest), done=done)
+
+
+class _Continued(Struct):
+    """The callback of a request whose first commands have their results already."""
+
+    results: list[Any]
+    done: Done
+    complete: Complete
+
+    def __call__(self, others: Sequence[Any]) -> None:
+        self.complete(self.done, [*self.results, *others])

@@ -1,0 +1,203 @@
+"""Renewals of leases that need no entry of the log.
+
+A new leader gives each lease its whole time again, so only the leader must know of a renewal.  A
+node sends its clients' renewals to the leader in rounds.  The leader first confirms that it still
+leads, as for a read.  Any later leader is therefore elected after the client has asked, and this
+one has applied all ends of leases that earlier leaders have appended.
+
+The leader confirms only the renewal of a lease that is alive, and whose end it has not proposed.
+Every other renewal goes through the log, as all do below cluster version 4: also if the tokens or
+the leader have changed, or if no answer comes.  The applied state then decides about it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from itertools import islice
+
+from attrs import define, field
+from msgspec import Struct
+
+from uring.core.engine.callbacks import Check, Done, call_back
+from uring.core.keyspace.commands import KeepAlive, Lease
+from uring.core.keyspace.leases import ID_END
+from uring.raft_node.context import Context
+from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
+from uring.raft_node.peers.messages import RenewalReply, RenewalRequest
+from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.command_batches import Proposals
+
+UNDELAYED_ROUNDS_MAX = 1024
+
+
+class _Request(Struct):
+    """The arguments of :meth:`Renewals.add`, and its time."""
+
+    commands: Sequence[KeepAlive]
+    done: Done
+    check: Check | None
+    client: object
+    arrived: float
+
+
+@define
+class Pacing:
+    """Decides whether renewals wait for the next tick, to share their round with later ones.
+
+    A round costs more than a renewal, so a fleet of clients needs shared rounds.  But a program
+    that renews its leases one after the other sends nothing while it waits.  After each delay that
+    has gathered nothing, twice as many rounds are therefore sent at once.
+    """
+
+    tick: float
+    _sent_at: float = field(default=-math.inf, init=False)
+    _undelayed: int = field(default=0, init=False)
+    _back_off: int = field(default=1, init=False)
+
+    def must_wait(self, now: float) -> bool:
+        return not self._undelayed and now - self._sent_at < self.tick
+
+    def sent_at_once(self, now: float) -> None:
+        self._sent_at, self._undelayed = now, max(0, self._undelayed - 1)
+
+    def is_fleet(self, spread: float) -> bool:
+        """Tell whether renewals that arrive within ``spread`` seconds come from many programs."""
+        return spread >= self.tick / 4
+
+    def sent_with_tick(self, now: float, spread: float) -> None:
+        """Record a delayed round, whose renewals have arrived within ``spread`` seconds."""
+        self._sent_at = now
+        if self.is_fleet(spread):
+            self._back_off = 1
+        else:
+            self._undelayed = self._back_off
+            self._back_off = min(2 * self._back_off, UNDELAYED_ROUNDS_MAX)
+
+
+@define(eq=False)
+class Renewals:
+    context: Context
+    serving: ServingStatus
+    expiry: LeaseExpiry
+    proposals: Proposals
+    pacing: Pacing
+    waiting: int = field(default=0, init=False)
+    _queue: list[_Request] = field(factory=list, init=False)
+    _is_due: bool = field(default=False, init=False)
+    """Whether the queue is sent in this iteration of the reactor."""
+    _rounds: dict[bytes, list[_Request]] = field(factory=dict, init=False)
+    """The rounds without an answer by their names, the oldest first."""
+    _count: int = field(default=0, init=False)
+    _gathered: list[RenewalRequest] = field(factory=list, init=False)
+    """The rounds that this leader confirms together, with the heartbeats of its next tick."""
+
+    # -- for the clients of this node ------------------------------------------------------------
+
+    def add(
+        self, commands: Sequence[KeepAlive], done: Done, check: Check | None, client: object
+    ) -> None:
+        """See :meth:`uring.core.engine.interface.Engine.submit`."""
+        request = _Request(commands, done, check, client, self.context.clock.seconds())
+        has_room = self.waiting + len(commands) <= self.context.settings.waiting_commands
+        if not (has_room and all(0 < each.lease < ID_END for each in commands)):
+            self._propose(request)
+            return
+        self.waiting += len(commands)
+        if not self._queue and not self.pacing.must_wait(request.arrived):
+            self._is_due = True
+            self.context.schedule_turn()
+        self._queue.append(request)
+
+    def send_if_due(self) -> None:
+        if self._is_due:
+            self.pacing.sent_at_once(self.context.clock.seconds())
+            self._send(can_wait=False)
+
+    def tick(self, now: float) -> None:
+        oldest = next(iter(self._rounds.values()), None)
+        if oldest and now - oldest[0].arrived >= self.context.settings.election:
+            self.propose_all()
+        elif self._queue and not self._is_due:
+            spread = self._queue[-1].arrived - self._queue[0].arrived
+            self.pacing.sent_with_tick(now, spread)
+            self._send(can_wait=self.pacing.is_fleet(spread))
+        gathered, self._gathered = self._gathered, []
+        for request in gathered:
+            self._confirm(request)
+
+    def _send(self, can_wait: bool) -> None:
+        context, leader = self.context, self.context.raft.leader_id
+        self._count += 1
+        name = b"%d.%d" % (self.proposals.incarnation, self._count)
+        self._rounds[name], self._queue, self._is_due = self._queue, [], False
+        request = RenewalRequest(
+            to=leader,
+            from_=context.id,
+            round=name,
+            tokens=self.proposals.tokens,
+            leases=tuple([each.lease for one in self._rounds[name] for each in one.commands]),
+            can_wait=can_wait,
+        )
+        if context.raft.is_leader:
+            self.on_request(request)
+        elif not (leader and context.mesh.send(leader, [request])):
+            self.propose_all()
+
+    def on_reply(self, reply: RenewalReply) -> None:
+        requests, lengths = self._rounds.pop(reply.round, ()), iter(reply.ttls_ms)
+        for request in requests:
+            self.waiting -= len(request.commands)
+            pairs = zip(request.commands, islice(lengths, len(request.commands)), strict=False)
+            renewed = [Lease(each.lease, ttl_ms, True) for each, ttl_ms in pairs if ttl_ms]
+            if len(renewed) == len(request.commands):
+                call_back(request.done, renewed)
+            else:
+                self._propose(request)
+
+    def propose_all(self) -> None:
+        """Let all renewals without an answer go through the log."""
+        rounds = [*self._rounds.values(), self._queue]
+        self._rounds, self._queue, self._is_due = {}, [], False
+        for requests in rounds:
+            for request in requests:
+                self.waiting -= len(request.commands)
+                self._propose(request)
+
+    def _propose(self, request: _Request) -> None:
+        self.proposals.add(request.commands, request.done, request.check, request.client)
+        self.context.schedule_turn()
+
+    # -- as the leader ---------------------------------------------------------------------------
+
+    def on_request(self, request: RenewalRequest) -> None:
+        if request.can_wait:
+            self._gathered.append(request)
+        else:
+            self._confirm(request)
+
+    def _confirm(self, request: RenewalRequest) -> None:
+        if not self.context.raft.is_leader:
+            self._reply(request, ())
+        elif not self.serving.refuses(request):
+            self.serving.catch_up().addCallbacks(
+                self._renew,
+                lambda failure: self._reply(request, ()),
+                callbackArgs=(request, self.context.raft.term),
+            )
+
+    def _renew(self, caught_up: None, request: RenewalRequest, term: int) -> None:
+        # A node that was deposed meanwhile may have got the read index from its successor.
+        raft = self.context.raft
+        if raft.is_leader and raft.term == term and request.tokens == self.proposals.tokens:
+            self._reply(request, tuple([self.expiry.renew(each, term) for each in request.leases]))
+        else:
+            self._reply(request, ())
+
+    def _reply(self, request: RenewalRequest, ttls_ms: tuple[int, ...]) -> None:
+        own = self.context.id
+        reply = RenewalReply(to=request.from_, from_=own, round=request.round, ttls_ms=ttls_ms)
+        if reply.to == own:
+            self.on_reply(reply)
+        else:
+            self.context.mesh.send(reply.to, [reply])

@@ -1,0 +1,134 @@
+"""Proposing batches of commands: to this node if it leads, otherwise through the leader."""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections.abc import Sequence
+
+from attrs import define, field
+
+from uring.errors import NotLeader, NotMember, Overloaded
+from uring.raft_node.context import Context
+from uring.raft_node.outgoing_messages import OutgoingMessages
+from uring.raft_node.peers.messages import Forward, ForwardRefused
+from uring.raft_node.raft.types import ProposalDropped
+from uring.raft_node.requests.availability import ServingStatus
+from uring.raft_node.requests.command_batches import Proposals
+
+
+@define(eq=False)
+class Proposer:
+    context: Context
+    proposals: Proposals
+    serving: ServingStatus
+    outgoing: OutgoingMessages
+    _forwarded: list[Forward] = field(factory=list, init=False)
+    """The batches of other nodes that were received since the last turn."""
+    _postponed: list[tuple[int, bytes]] = field(factory=list, init=False)
+    """Ascending: the batches that the leader did not accept, during a transfer or for their size,
+    and all later ones."""
+    _next_attempt: float = field(default=0.0, init=False)
+    """When a follower proposes these batches again."""
+    _leader: int = field(default=0, init=False)
+    """The leader that the unanswered batches were last proposed to."""
+
+    def propose_new(self) -> None:
+        """Propose the received batches, and new ones of this node.
+
+        If the leader has changed, the unanswered ones come before these.
+        """
+        if self._forwarded:
+            self._propose_received()
+        leader = self.context.raft.leader_id
+        if self._leader != leader:
+            self._leader = leader
+            self.propose_again()
+        while (batch := self.proposals.next_batch()) is not None:
+            self._propose(*batch)
+
+    def propose_again(self) -> None:
+        """Repeat the unanswered batches.  Each keeps its sequence number, and applies only once."""
+        self._postponed.clear()
+        if self.context.runner.is_running and self.context.raft.leader_id:
+            for sequence, batch in self.proposals.unresolved():
+                self._propose(sequence, batch)
+
+    def tick(self) -> None:
+        """Repeat the batches that may be lost, and those that the leader did not accept."""
+        context, raft = self.context, self.context.raft
+        is_too_early = context.clock.seconds() < self._next_attempt
+        if self._postponed and (is_too_early or raft.status().lead_transferee):
+            return
+        again, self._postponed = self._postponed, []
+        if raft.leader_id and not raft.is_leader:
+            lost = self.proposals.unresolved(older_than=context.settings.election)
+            again = sorted({**dict(again), **dict(lost)}.items())
+        for sequence, batch in again:
+            self._propose(sequence, batch)
+
+    def _propose(self, sequence: int, batch: bytes) -> None:
+        context, raft = self.context, self.context.raft
+        leader = raft.leader_id
+        if self._postponed:
+            self._postponed.append((sequence, batch))  # writes keep their order
+        elif raft.is_leader:
+            try:
+                raft.propose(batch)
+            except ProposalDropped as dropped:
+                error = Overloaded(f"this node accepts no commands at the moment: {dropped}")
+                if raft.status().lead_transferee or not self.proposals.refuse(sequence, error):
+                    self._postponed.append((sequence, batch))
+        elif leader:
+            forward = Forward(to=leader, from_=context.id, sequence=sequence, batch=batch)
+            context.mesh.send(leader, [forward])
+        # Without a leader the batch waits for the next one.
+
+    def on_forward(self, message: Forward) -> None:
+        self._forwarded.append(message)
+
+    def _propose_received(self) -> None:
+        """Propose the received batches together: each follower gets them in one message."""
+        forwarded, self._forwarded = self._forwarded, []
+        allowed = [each for each in forwarded if not self.serving.refuses(each)]
+        if allowed:
+            self._propose_forwarded(allowed)
+
+    def _propose_forwarded(self, messages: Sequence[Forward]) -> None:
+        raft = self.context.raft
+        try:
+            last = raft.propose(*[each.batch for each in messages])
+        except ProposalDropped as dropped:
+            if len(messages) > 1:  # some of them may be accepted
+                for each in messages:
+                    self._propose_forwarded([each])
+                return
+            (message,) = messages
+            # During a leadership transfer, the sender repeats the batch for the next leader.
+            is_overloaded = raft.is_leader and not raft.status().lead_transferee
+            refusal = ForwardRefused(
+                to=message.from_,
+                from_=self.context.id,
+                sequence=message.sequence,
+                code=(Overloaded if is_overloaded else NotLeader).code,
+                detail=str(dropped),
+            )
+            self.context.mesh.send(message.from_, [refusal])
+        else:
+            for each in messages:
+                self.outgoing.awaited(each.from_, last)
+
+    def on_forward_refused(self, message: ForwardRefused) -> None:
+        """Fail a refused batch, unless it can wait.  Later ones then wait, too."""
+        if message.code == Overloaded.code:
+            reason = f"the leader accepts no commands at the moment: {message.detail}"
+            self.proposals.refuse(message.sequence, Overloaded(reason))
+        elif message.code == NotMember.code:
+            self.serving.on_removed(message.from_)
+            if not self.serving.is_member:
+                self.proposals.refuse(message.sequence, NotMember(message.detail))
+        batch = self.proposals.unanswered(message.sequence)
+        # After a change of the leader, the batch was sent to the new one as well.
+        if batch is not None and message.from_ == self.context.raft.leader_id:
+            insort(self._postponed, (message.sequence, batch))
+            delay = self.context.settings.election / 4
+            self._next_attempt = self.context.clock.seconds() + delay

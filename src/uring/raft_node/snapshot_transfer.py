@@ -1,0 +1,434 @@
+"""Transfer of snapshots to followers, in chunks.  A transfer can be resumed, and is checked.
+
+When the core decides that a follower needs a snapshot, a LevelDB snapshot of the present state is
+opened for reading, while writing continues.  Each follower is sent one chunk at a time, and its
+acknowledgement requests the next, which is read meanwhile.  So a slow follower costs the memory of
+one chunk.  An acknowledgement promises nothing about the disk, except for the last one.
+
+A chunk has whole records, so it can be larger than a message.  It is then sent in parts.
+
+On a slow link, a chunk that seems lost may still be on its way.  So it is retried with exponential
+backoff, messages become smaller, and the acknowledgement of a duplicate requests nothing.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any, NamedTuple
+
+from attrs import define, field
+from twisted.python.failure import Failure
+
+from uring.core.keyspace.history import PARTIAL_SNAPSHOTS_VERSION, compacted_keys, snapshot_part
+from uring.errors import stops_node_on_error
+from uring.raft_node.context import Context
+from uring.raft_node.peers.codec import decode_messages, encode_messages
+from uring.raft_node.peers.framing import PeerLimits
+from uring.raft_node.peers.messages import SnapshotAck, SnapshotChunk
+from uring.raft_node.raft.messages import InstallSnapshot
+from uring.raft_node.raft.types import SnapshotMeta
+from uring.raft_node.store.disk_thread import Job
+from uring.raft_node.store.snapshots import SnapshotReader, SnapshotSummary, SnapshotWriter
+
+CHUNK_BYTES = 256 * 1024
+PART_BYTES = 2 << 20
+PART_BYTES_MIN = 4096
+FAST_SECONDS, FAST_FACTOR = 0.05, 8
+"""After an acknowledgement within this time, a chunk is so many times as large.  Under load, each
+chunk waits for several iterations of the reactor.  On a slow link, it delays heartbeats."""
+PATIENCE_SECONDS = 30.0
+"""A transfer without progress for this time is cancelled; the core then begins another."""
+RETRY_SECONDS_MAX = PATIENCE_SECONDS / 4
+HOLD_SECONDS = 30.0
+"""How long the log is kept for a follower that has just received a snapshot."""
+
+
+class Part(NamedTuple):
+    """A chunk or a part of it, with the summary of the snapshot if nothing follows."""
+
+    data: bytes
+    more: bool
+    summary: SnapshotSummary | None
+
+
+@define
+class Outgoing:
+    """A snapshot that is sent to a follower.  Times are seconds of the node's clock."""
+
+    message: InstallSnapshot
+    reader: SnapshotReader
+    limits_history: bool = False
+    """Whether the follower gets only the newest changes."""
+    position: bytes = b""
+    """Where the last chunk begins."""
+    offset: int = 0
+    """Where the last part begins in this chunk."""
+    accepts_parts: bool = False
+    is_fast: bool = False
+    """Whether the last acknowledgement came within FAST_SECONDS."""
+    reading: bool = False
+    acknowledged: float = 0.0
+    """When the follower last requested a chunk."""
+    sent: float = 0.0
+    sent_bytes: int = 0
+    retries: int = 0
+    """How often the last part was sent again."""
+    limit: int = field(factory=lambda: PART_BYTES)
+    """The size of a chunk or a part that the link can carry in time."""
+    _chunk: tuple[tuple[bytes, int], bytes, bytes | None] | None = field(default=None, init=False)
+    """The chunk that was read last: its position and limit, its data, and the next position."""
+    _expected: bytes | None = field(default=None, init=False)
+    """The position after the last part, if this has completed a chunk."""
+
+    def slow_down(self) -> None:
+        self.limit = min(self.limit, max(PART_BYTES_MIN, self.sent_bytes // 2))
+
+    def adapt(self, election: float) -> None:
+        """Adapt the size of messages to the time that the last acknowledgement has taken.
+
+        Heartbeats wait behind a message, so it must arrive within the election timeout.
+        """
+        # After a retry, it is not known which copy was acknowledged.
+        seconds = math.nan if self.retries else self.acknowledged - self.sent
+        self.is_fast, self.retries = 0 <= seconds < FAST_SECONDS, 0
+        if seconds > election:
+            self.slow_down()
+        elif seconds < election / 2:
+            self.limit = min(2 * self.limit, PART_BYTES)
+
+    def read(self) -> Part:
+        """Return the part at the present position and offset.  Runs in a thread."""
+        if self._chunk is None and self.limits_history:
+            self.reader.select(*snapshot_part(self.reader))
+        limit = self.limit
+        data, following = self._load(self.position, limit)
+        end = self.offset + limit if self.accepts_parts else len(data)
+        more = end < len(data)
+        self._expected = None if more else following
+        summary = self.reader.summary() if following is None and not more else None
+        return Part(data[self.offset : end], more, summary)
+
+    def read_ahead(self) -> None:
+        """Read the chunk that the follower will request next.  Runs in the same thread."""
+        if self._expected is not None:
+            self._load(self._expected, self.limit)
+
+    def _load(self, position: bytes, limit: int) -> tuple[bytes, bytes | None]:
+        if self._chunk is None or self._chunk[0] != (position, limit):
+            # Only a single record may need parts.  Otherwise, a chunk that is read again with
+            # another size could end before the parts that the follower has.
+            size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), limit)
+            self._chunk = (position, limit), *self.reader.read(position, size)
+        return self._chunk[1:]
+
+
+@define
+class Incoming:
+    message: InstallSnapshot
+    writer: SnapshotWriter
+    writing: bool = False
+    received: float = 0.0
+    parts: list[bytes] = field(factory=list)
+    """The first parts of the chunk at the position of the writer."""
+
+    @property
+    def offset(self) -> int:
+        return sum(map(len, self.parts))
+
+
+@define(eq=False)
+class SnapshotTransfers:
+    context: Context
+    _outgoing: dict[int, Outgoing] = field(factory=dict, init=False)
+    _held: dict[int, tuple[int, float]] = field(factory=dict, init=False)
+    """By follower: the index of its new snapshot, and until when the log is kept for it."""
+    _incoming: Incoming | None = field(default=None, init=False)
+    _complete: Incoming | None = field(default=None, init=False)
+
+    # -- sending ---------------------------------------------------------------------------------
+
+    def send(self, message: InstallSnapshot) -> None:
+        """Begin to send a snapshot that the core has requested for ``message.to``."""
+        now = self.context.clock.seconds()
+        self._drop(message.to)
+        state = self.context.directory.state
+        reader = state.snapshot_reader(compacted_keys(state))
+        if reader.meta != message.snapshot.meta:
+            # The state has changed since the core's request, which it repeats at once.
+            reader.close()
+            self.context.raft.report_snapshot(message.to, False)
+            return
+        limits_history = state.cluster_version >= PARTIAL_SNAPSHOTS_VERSION
+        outgoing = Outgoing(message, reader, limits_history, acknowledged=now)
+        self._outgoing[message.to] = outgoing
+        index = message.snapshot.meta.index
+        self.context.log.info("sending snapshot {index} to node {to}", index=index, to=message.to)
+        self._read(outgoing, b"")
+
+    def _read(self, outgoing: Outgoing, position: bytes, offset: int = 0) -> None:
+        """Read the chunk at ``position`` in a thread, then send it from ``offset`` on."""
+        if outgoing.reading:
+            return
+        outgoing.reading, outgoing.position, outgoing.offset = True, position, offset
+
+        @stops_node_on_error
+        def done(result: Any) -> None:
+            outgoing.reading = False
+            if self._outgoing.get(outgoing.message.to) is not outgoing:
+                return
+            if self._disk_failed(result, "a snapshot could not be read"):
+                return
+            if isinstance(result, Failure):
+                self.context.log.failure("a snapshot could not be read", failure=result)
+                self._cancel(outgoing)
+                return
+            self._send_part(outgoing, result)
+
+        self.context.background.submit(outgoing.read, done)
+        # An error is reported when the follower asks for that chunk.
+        self.context.background.submit(outgoing.read_ahead, lambda result: None)
+
+    def _send_part(self, outgoing: Outgoing, part: Part) -> None:
+        message, summary = outgoing.message, part.summary
+        if len(part.data) > PeerLimits().frame_bytes:
+            self.context.log.error(
+                "the snapshot has a record of {size} bytes, which node {to} cannot receive; "
+                "upgrade that node",
+                size=len(part.data),
+                to=message.to,
+            )
+            outgoing.sent = math.inf  # the next attempt follows when this one has timed out
+            return
+        outgoing.sent, outgoing.sent_bytes = self.context.clock.seconds(), len(part.data)
+        chunk = SnapshotChunk(
+            to=message.to,
+            from_=self.context.id,
+            term=message.term,
+            index=message.snapshot.meta.index,
+            position=outgoing.position,
+            offset=outgoing.offset,
+            data=part.data,
+            more=part.more,
+            last=summary is not None,
+            header=encode_messages([message]),
+            count=summary.count if summary else 0,
+            length=summary.length if summary else 0,
+            digest=summary.digest if summary else b"",
+        )
+        self.context.mesh.send(message.to, [chunk])
+
+    def on_ack(self, ack: SnapshotAck) -> None:
+        outgoing = self._outgoing.get(ack.from_)
+        if outgoing is None or ack.index != outgoing.message.snapshot.meta.index:
+            return
+        is_sent = (ack.position, ack.offset) == (outgoing.position, outgoing.offset)
+        if ack.status == "next" and is_sent:
+            return  # otherwise each duplicate would cause another one
+        outgoing.acknowledged = self.context.clock.seconds()
+        if ack.status == "refused":
+            why = ack.detail
+            self.context.log.warn("node {node} refused a snapshot: {why}", node=ack.from_, why=why)
+            self._cancel(outgoing)
+        elif ack.status == "done":
+            self._drop(ack.from_)
+            self._held[ack.from_] = (ack.index, self.context.clock.seconds() + HOLD_SECONDS)
+            # If the log was compacted past the snapshot meanwhile, the follower's answer does not
+            # suffice: only this report makes the core probe, and send another snapshot.
+            self.context.raft.report_snapshot(ack.from_, True)
+            self.context.schedule_turn()
+        else:
+            outgoing.accepts_parts = ack.accepts_parts
+            outgoing.adapt(self.context.settings.election)
+            self._read(outgoing, ack.position, ack.offset)
+
+    def _cancel(self, outgoing: Outgoing) -> None:
+        self._drop(outgoing.message.to)
+        self.context.raft.report_snapshot(outgoing.message.to, False)
+        self.context.schedule_turn()
+
+    def _drop(self, to: int) -> None:
+        outgoing = self._outgoing.pop(to, None)
+        if outgoing is not None:
+            # This runs after a read that may be under way in the same thread.
+            self.context.background.submit(outgoing.reader.close, lambda result: None)
+
+    def tick(self, now: float) -> None:
+        election = self.context.settings.election
+        for outgoing in list(self._outgoing.values()):
+            timeout = max(2 * election, min(2 * election * 2**outgoing.retries, RETRY_SECONDS_MAX))
+            if not self.context.raft.is_leader:
+                self._cancel(outgoing)
+            elif now - outgoing.acknowledged > PATIENCE_SECONDS:
+                self.context.log.warn(
+                    "the snapshot for node {to} has made no progress for {seconds:.0f} s, "
+                    "and is cancelled",
+                    to=outgoing.message.to,
+                    seconds=PATIENCE_SECONDS,
+                )
+                self._cancel(outgoing)
+            elif now - outgoing.sent > timeout and not outgoing.reading:
+                outgoing.retries += 1
+                outgoing.slow_down()
+                self._read(outgoing, outgoing.position, outgoing.offset)
+        incoming = self._incoming
+        if incoming and not incoming.writing and now - incoming.received > 2 * PATIENCE_SECONDS:
+            self.context.log.warn(
+                "the rest of a snapshot has not arrived; discarding the received part"
+            )
+            self._abandon()
+
+    def held_from(self, now: float) -> int:
+        """Return the index after which the log must be kept for followers with a new snapshot."""
+        self._held = {to: held for to, held in self._held.items() if held[1] > now}
+        under_way = [each.message.snapshot.meta.index for each in self._outgoing.values()]
+        return min([*under_way, *(index for index, _ in self._held.values())], default=1 << 63)
+
+    # -- receiving -------------------------------------------------------------------------------
+
+    def on_chunk(self, chunk: SnapshotChunk) -> None:
+        now = self.context.clock.seconds()
+        if self._complete is not None or chunk.term < self.context.raft.term:
+            return
+        incoming = self._incoming
+        if incoming is None or incoming.message.snapshot.meta.index != chunk.index:
+            if chunk.position:
+                self._ack(chunk, b"")  # this node was restarted, and needs the first chunk
+                return
+            if incoming is not None and incoming.writing:
+                return
+            self._abandon()
+            message = _header(chunk)
+            if message is None:
+                return
+            if message.snapshot.meta.index <= self.context.raft.commit:
+                # The core's answer tells the leader how much of the log this node has.
+                self.context.raft.step(message)
+                self._ack(chunk, b"", status="done")
+                return
+            writer = self.context.directory.state.snapshot_writer()
+            incoming = self._incoming = Incoming(message, writer)
+        incoming.received = now
+        if incoming.writing:
+            return
+        if self._is_disk_full():
+            self._abandon()
+            if chunk.position:  # The leader would repeat a refused first chunk at once.
+                reason = "the disk has less than half of its reserve left"
+                self._ack(chunk, b"", status="refused", detail=reason)
+            return
+        self._receive(incoming, chunk)
+
+    def _receive(self, incoming: Incoming, chunk: SnapshotChunk) -> None:
+        """Write a chunk when it is complete.  Until then, ask for what is missing."""
+        position = incoming.writer.position
+        if chunk.position == position and not (chunk.offset or chunk.more):
+            incoming.parts.clear()  # a new leader may send in one message what the last has begun
+        if (chunk.position, chunk.offset) == (position, incoming.offset):
+            incoming.parts.append(chunk.data)
+            if not chunk.more:
+                self._write(incoming, chunk)
+                return
+        self._ack(chunk, position, offset=incoming.offset)
+
+    def _is_disk_full(self) -> bool:
+        """Tell whether less than half of the reserve is free.
+
+        A snapshot may use the other half, because it may free more space than it needs.
+        """
+        reserve = self.context.settings.disk_reserve
+        return bool(reserve) and self.context.facts()["disk_free"] < reserve / 2
+
+    def _write(self, incoming: Incoming, chunk: SnapshotChunk) -> None:
+        """Check and acknowledge a chunk, and write it while the leader sends the next one."""
+        incoming.writing = True
+
+        def accept() -> None:
+            data, incoming.parts = b"".join(incoming.parts), []
+            incoming.writer.accept(data)
+            if chunk.last:
+                summary = SnapshotSummary(chunk.count, chunk.length, chunk.digest)
+                incoming.writer.finish(summary, incoming.message.snapshot.meta)
+
+        @stops_node_on_error
+        def done(result: object) -> None:
+            incoming.writing = False
+            if self._incoming is not incoming:
+                return
+            if self._disk_failed(result, "a snapshot could not be written"):
+                return
+            if isinstance(result, Failure):
+                self.context.log.failure("a snapshot could not be received", failure=result)
+                self._abandon()
+                self._ack(chunk, b"", status="refused", detail=result.getErrorMessage())
+                return
+            self._ack(chunk, incoming.writer.position, status="done" if chunk.last else "next")
+            if not chunk.last:
+                return
+            self._incoming, self._complete = None, incoming
+            # The sender's term may have moved on since the first chunk.
+            self.context.runner.guard(self.context.raft.step, _header(chunk) or incoming.message)
+            if not self.context.raft.installing_snapshot:
+                # The node has caught up through the log meanwhile.
+                self._complete = None
+                self.context.background.submit(incoming.writer.abort, lambda result: None)
+            self.context.schedule_turn()
+
+        @stops_node_on_error
+        def written(result: object) -> None:
+            self._disk_failed(result, "a snapshot could not be written")
+
+        self.context.background.submit(accept, done)
+        self.context.background.submit(incoming.writer.write_accepted, written)
+
+    def _disk_failed(self, result: object, what: str) -> bool:
+        """Stop the node if the store has failed, and not only this snapshot."""
+        if not self.context.directory.failed:
+            return False
+        return not self.context.runner.check_disk(result, what)
+
+    def _ack(
+        self,
+        chunk: SnapshotChunk,
+        position: bytes,
+        status: str = "next",
+        detail: str = "",
+        offset: int = 0,
+    ) -> None:
+        ack = SnapshotAck(
+            to=chunk.from_,
+            from_=self.context.id,
+            index=chunk.index,
+            position=position,
+            status=status,
+            detail=detail,
+            offset=offset,
+            accepts_parts=True,
+        )
+        self.context.mesh.send(chunk.from_, [ack])
+
+    def _abandon(self) -> None:
+        incoming, self._incoming = self._incoming, None
+        if incoming is not None:
+            self.context.background.submit(incoming.writer.abort, lambda result: None)
+
+    # -- installing ------------------------------------------------------------------------------
+
+    def install(self, meta: SnapshotMeta) -> Job:
+        """Return the job that replaces the state by the received one."""
+        complete = self._complete
+        if complete is None or complete.message.snapshot.meta.index != meta.index:
+            raise RuntimeError(f"no snapshot up to index {meta.index} has been received")
+        job: Job = self.context.directory.install(complete.writer)
+        return job
+
+    def installed(self) -> None:
+        self._complete = None
+
+
+def _header(chunk: SnapshotChunk) -> InstallSnapshot | None:
+    """Return the core's message in a chunk, or None if it has no valid one."""
+    try:
+        (message,) = decode_messages(chunk.header)
+    except ValueError:  # undecodable, or not one message
+        return None
+    return message if isinstance(message, InstallSnapshot) else None

@@ -1,0 +1,273 @@
+"""The data directory of a node, which is created, locked and checked when it is opened."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import shutil
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import BinaryIO
+
+from attrs import define, evolve, field
+
+from uring.raft_node.raft.types import Snapshot
+from uring.raft_node.store.database import Database
+from uring.raft_node.store.disk_thread import Job
+from uring.raft_node.store.failures import DirectoryError, Health, StoreDamaged, StoreFailed
+from uring.raft_node.store.file_permissions import DIRECTORY_MODE, make_private
+from uring.raft_node.store.identity import ID_BYTES, Identity
+from uring.raft_node.store.journal import (
+    JOURNAL_BYTES,
+    PAGE,
+    Journal,
+    JournalFile,
+    create_file,
+    title,
+)
+from uring.raft_node.store.leveldb import LevelDB, open_database, sync_directory
+from uring.raft_node.store.leveldb_binding import plyvel
+from uring.raft_node.store.log import WINDOW_BYTES, LogStore
+from uring.raft_node.store.records import (
+    CHECKPOINT,
+    FORMAT,
+    FORMAT_VERSION,
+    IDENTITY,
+    Checkpoint,
+    load,
+)
+from uring.raft_node.store.snapshots import (
+    DATABASE,
+    DATABASE_NEW,
+    SnapshotWriter,
+    complete,
+    remove_leftovers,
+    repair,
+)
+from uring.raft_node.store.state import StateStore
+from uring.raft_node.store.value_log import open_values
+
+LOCK = "LOCK"
+JOURNAL = "journal"
+JOURNAL_NEW = "journal.new"
+CONVERTING = "converting"
+"""The folder of an unfinished conversion from format 1."""
+
+
+@define(eq=False)
+class DataDirectory:
+    """An open data directory: the identity of the node, its log and its state."""
+
+    path: Path
+    identity: Identity
+    log: LogStore
+    state: StateStore
+    _lock: BinaryIO
+    _closed: bool = field(default=False, init=False)
+
+    def set_cluster_id(self, cluster_id: bytes, replace: bool = False) -> None:
+        """Store the ID of the cluster that this directory belongs to, 16 bytes, synced.
+
+        Raises :exc:`StoreFailed`, and :exc:`ValueError` if the directory belongs to another cluster
+        and ``replace`` is not given.
+        """
+        if len(cluster_id) != ID_BYTES:
+            raise ValueError(f"a cluster id has {ID_BYTES} bytes")
+        if self.identity.cluster_id == cluster_id:
+            return
+        if self.identity.cluster_id and not replace:
+            raise ValueError(f"{self.path} belongs to another cluster")
+        identity = evolve(self.identity, cluster_id=cluster_id)
+        self.state.store_identity(identity)
+        self.identity = identity
+
+    def install(self, writer: SnapshotWriter) -> Job:
+        """Return the job that replaces the state and the log; see :meth:`StateStore.install`."""
+        return self.state.install(writer, self.identity)
+
+    @property
+    def failed(self) -> bool:
+        """Whether a write or read has failed; the store refuses all further operations."""
+        return self.state.health.failure is not None
+
+    def close(self) -> None:
+        """Close the files, and release the lock.  Jobs of disk threads must have ended."""
+        if not self._closed:
+            self._closed = True
+            self.state.close()
+            self.log.journal.file.close()
+            self._lock.close()
+
+
+def has_format_1(path: Path) -> bool:
+    """Tell whether :mod:`uring.raft_node.format1` must convert the directory, or complete its conversion."""
+    # Users may have a folder "log" of their own, so only a database with this name counts.
+    return any(os.path.exists(path / name) for name in ("log/CURRENT", "state", CONVERTING))
+
+
+def has_data(path: Path) -> bool:
+    """Tell whether ``path`` is the data directory of a node, in any format."""
+    return (path / JOURNAL).is_file() or has_format_1(path)
+
+
+def open_directory(
+    path: str | os.PathLike[str],
+    node_id: int,
+    *,
+    journal_bytes: int = JOURNAL_BYTES,
+    window_bytes: int = WINDOW_BYTES,
+) -> DataDirectory:
+    """Open the data directory of ``node_id``, or create it with a journal of ``journal_bytes``.
+
+    The incarnation is increased and synced.  Raises :exc:`DirectoryError`; what was stored is then
+    unchanged.
+    """
+    directory = Path(path)
+    with explained(directory), ExitStack() as opened:
+        lock = opened.enter_context(lock_directory(directory))
+        found = _open(directory, node_id, journal_bytes, window_bytes, lock, opened)
+        opened.pop_all()  # they stay open
+    return found
+
+
+def _open(
+    directory: Path,
+    node_id: int,
+    journal_bytes: int,
+    window_bytes: int,
+    lock: BinaryIO,
+    opened: ExitStack,
+) -> DataDirectory:
+    if has_format_1(directory):
+        raise DirectoryError(f"{directory}: has format 1; start the node, which converts it")
+    if not (directory / JOURNAL).exists():
+        _create(directory, node_id, journal_bytes)
+    repair(directory)
+    db = open_database(directory / DATABASE)
+    opened.callback(db.close)
+    _check_format(directory, load(db, FORMAT, int))
+    identity = _check_identity(directory, db, node_id)
+    file = JournalFile(directory / JOURNAL)
+    opened.callback(file.close)
+    if file.read(0, PAGE) != title(identity.instance_id, file.size):
+        raise StoreDamaged(f"{JOURNAL} does not belong to {DATABASE}")
+    checkpoint = load(db, CHECKPOINT, Checkpoint)
+    if checkpoint is None:
+        raise StoreDamaged("the checkpoint is missing")
+    database = Database(db, open_values(directory / DATABASE, db), Health())
+    secret = zlib.crc32(identity.instance_id)
+    log = LogStore(database, Journal(file, secret, checkpoint.position), window_bytes=window_bytes)
+    log.load(checkpoint)
+    state = StateStore(directory, database, log)
+    state.load()
+    _check_applied(log, state)
+    identity = evolve(identity, incarnation=identity.incarnation + 1)
+    state.store_identity(identity)
+    remove_leftovers(directory)
+    return DataDirectory(directory, identity, log, state, lock)
+
+
+def _create(directory: Path, node_id: int, journal_bytes: int) -> None:
+    """Create the journal and the database under temporary names, and rename the journal first.
+
+    A database without a journal is therefore not an unfinished directory, but a damaged one.
+    """
+    if (directory / DATABASE).exists():
+        raise StoreDamaged(f"{JOURNAL} is missing")
+    if (directory / DATABASE_NEW).exists():
+        shutil.rmtree(directory / DATABASE_NEW)
+    make_private(directory, LOCK, JOURNAL_NEW)
+    identity = Identity(b"", node_id, os.urandom(ID_BYTES), 0)
+    create_file(directory / JOURNAL_NEW, identity.instance_id, journal_bytes)
+    db = open_database(directory / DATABASE_NEW, create=True)
+    complete(db, identity, Checkpoint())
+    db.close()
+    sync_directory(directory)
+    (directory / JOURNAL_NEW).rename(directory / JOURNAL)
+    sync_directory(directory)
+    (directory / DATABASE_NEW).rename(directory / DATABASE)
+    sync_directory(directory)
+
+
+def _check_format(directory: Path, version: int | None) -> None:
+    if version is None:
+        raise StoreDamaged("the format record is missing")
+    if version != FORMAT_VERSION:
+        raise DirectoryError(
+            f"{directory}: has format {version}, but this program reads {FORMAT_VERSION} only; "
+            "use the program that wrote it, or add the node again with an empty directory"
+        )
+
+
+def _check_identity(directory: Path, db: LevelDB, node_id: int) -> Identity:
+    identity = load(db, IDENTITY, Identity)
+    if identity is None:
+        raise StoreDamaged("the identity record is missing")
+    if identity.node_id != node_id:
+        raise DirectoryError(
+            f"{directory}: belongs to node {identity.node_id}, not {node_id}; "
+            "start with that id or with another directory"
+        )
+    return identity
+
+
+def _check_applied(log: LogStore, state: StateStore) -> None:
+    """Check that the log has the last entry that was applied to the state."""
+    applied, term = state.applied_index, state.applied_term
+    if not log.first_index() - 1 <= applied <= log.last_index() or log.term(applied) != term:
+        raise StoreDamaged(
+            f"the state is at {applied} (term {term}), but the log has {log.first_index()} to "
+            f"{log.last_index()}"
+        )
+    log.use_state(lambda: Snapshot(state.snapshot_meta))
+
+
+def lock_directory(directory: Path) -> BinaryIO:
+    """Create the directory if necessary, and return its lock, which is held until it is closed."""
+    missing = [path for path in (directory, *directory.parents) if not path.exists()]
+    directory.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
+    for path in missing:
+        sync_directory(path.parent)
+    if os.statvfs(directory).f_flag & os.ST_RDONLY:
+        raise OSError(errno.EROFS, os.strerror(errno.EROFS))
+    if not os.access(directory, os.W_OK | os.X_OK, effective_ids=True):
+        raise PermissionError(f"no permission to write in {directory}")
+    file = (directory / LOCK).open("ab")
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        file.close()
+        raise DirectoryError(
+            f"{directory}: is in use by another process; stop that one or name another directory"
+        ) from None
+    return file
+
+
+@contextmanager
+def explained(directory: Path) -> Iterator[None]:
+    """Turn failures into a DirectoryError of one line with the path and what to do."""
+    try:
+        yield
+    except (plyvel.Error, StoreFailed, OSError) as error:
+        raise DirectoryError(f"{directory}: {_explain(error)}") from error
+
+
+def _explain(error: BaseException) -> str:
+    text = " ".join(str(error).split())
+    if isinstance(error, OSError) and error.errno == errno.EROFS:
+        return "is on a file system that cannot be written to; mount it read-write"
+    if "No space left on device" in text:
+        return f"is on a disk that is full ({text}); make room and start again: nothing is lost"
+    if isinstance(error, PermissionError) or "Permission denied" in text:
+        return f"is not writable ({text}); give this user write permission"
+    if isinstance(error, NotADirectoryError | FileExistsError):
+        return f"is not a directory ({text}); name another data directory"
+    if isinstance(error, plyvel.Error | StoreDamaged):
+        return (
+            f"is damaged ({text}); keep it for inspection, remove this node from the cluster "
+            "and add it again with an empty directory"
+        )
+    return f"cannot be used ({text}); repair the disk and start again"

@@ -1,0 +1,336 @@
+"""Snapshots of the state, which nodes send in chunks, and install by renaming directories.
+
+A chunk consists of records: the length of the key, the length of the value (4 bytes each), the key
+and the value.  The digest is the SHA-256 of all records, and does not depend on the chunks.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import heapq
+import shutil
+import struct
+from collections.abc import Iterator, Mapping
+from itertools import chain
+from pathlib import Path
+
+from attrs import define, field, frozen
+
+from uring.raft_node.raft.types import SnapshotMeta
+from uring.raft_node.store.failures import Health, StoreDamaged
+from uring.raft_node.store.identity import Identity
+from uring.raft_node.store.leveldb import (
+    LevelDB,
+    flush,
+    open_cursor,
+    open_database,
+    read,
+    sync_directory,
+    walk,
+)
+from uring.raft_node.store.leveldb_binding import plyvel
+from uring.raft_node.store.overlay import Item
+from uring.raft_node.store.records import (
+    CHECKPOINT,
+    COVERED,
+    DATA,
+    FORMAT,
+    FORMAT_VERSION,
+    IDENTITY,
+    INSTALLED,
+    SNAPSHOT_END,
+    SNAPSHOT_START,
+    Checkpoint,
+    Covered,
+    encode,
+    load,
+)
+from uring.raft_node.store.value_log import resolve
+from uring.raft_node.store.view import StateView
+
+DATABASE = "db"
+DATABASE_NEW = "db.new"
+DATABASE_OLD = "db.old"
+
+_LENGTHS = struct.Struct(">II")
+
+
+@frozen
+class SnapshotSummary:
+    """The number, the size and the SHA-256 of all records of a snapshot."""
+
+    count: int
+    length: int
+    digest: bytes
+
+
+class SnapshotRejected(Exception):
+    """The received snapshot is incomplete or wrong; the present state is kept."""
+
+
+@define(eq=False)
+class _Tally:
+    count: int = 0
+    length: int = 0
+    _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
+
+    def add(self, records: bytes, count: int) -> None:
+        """Add many records at once, because each update gives the interpreter to other threads."""
+        self.count += count
+        self.length += len(records)
+        self._hash.update(records)
+
+    def summary(self) -> SnapshotSummary:
+        return SnapshotSummary(self.count, self.length, self._hash.digest())
+
+
+@define(eq=False)
+class SnapshotReader(StateView):
+    """Reads a snapshot of the state at one applied index, without later changes.
+
+    It can be used in any thread.  After another snapshot has been installed, reads raise
+    :exc:`RuntimeError`.
+    """
+
+    meta: SnapshotMeta
+    _skipped: tuple[bytes, bytes]
+    """The first key that the snapshot leaves out, and the end of this range."""
+    _replaced: dict[bytes, bytes | None] = field(factory=dict, init=False)
+    _tally: _Tally = field(factory=_Tally, init=False)
+    _frontier: bytes = field(default=SNAPSHOT_START, init=False)
+    _ended: bool = field(default=False, init=False)
+
+    def select(self, skipped: tuple[bytes, bytes], replaced: Mapping[bytes, bytes | None]) -> None:
+        """Before the first chunk: skip another range, and replace keys, or omit them for None."""
+        self._skipped = DATA + skipped[0], DATA + skipped[1]
+        self._replaced = {DATA + key: value for key, value in sorted(replaced.items())}
+
+    def read(self, from_key: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
+        """Return a chunk and the position of the next one, None after the last.
+
+        ``from_key`` is b"" or a position that a reader at this index has returned, perhaps the
+        reader of a previous leader.  Chunks can be read again.  A chunk has at least one record,
+        then up to ``max_bytes``.  Raises :exc:`StoreFailed`, and :exc:`ValueError` for a key
+        outside the snapshot.
+        """
+        start = from_key or SNAPSHOT_START
+        if not SNAPSHOT_START <= start <= SNAPSHOT_END:
+            raise ValueError("no position of this snapshot")
+        self._advance(start, max_bytes)
+        chunk, following = self._collect(start, max_bytes)
+        if following is None:
+            self._ended = True
+        return chunk, following
+
+    def _advance(self, position: bytes, max_bytes: int) -> None:
+        """Count the records before ``position``, because the summary is of the whole snapshot."""
+        following: bytes | None = self._frontier
+        while following is not None and self._frontier < position:
+            _, following = self._collect(self._frontier, max_bytes)
+
+    def _collect(self, start: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
+        records: list[bytes] = []
+        size, new, following, is_last = 0, 0, start, True
+        for key, value in self._items(start):
+            size += _LENGTHS.size + len(key) + len(value)
+            if records and size > max_bytes:
+                is_last = False
+                break
+            records.append(_LENGTHS.pack(len(key), len(value)) + key + value)
+            following = key + b"\x00"
+            new += key >= self._frontier
+        if new:
+            self._tally.add(b"".join(records[-new:]), new)
+            self._frontier = following
+        return b"".join(records), None if is_last else following
+
+    def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the records from ``start`` on.  The gate is held until the iterator is dropped."""
+        replaced = self._replaced.items()
+        added = [(key, value) for key, value in replaced if key >= start and value is not None]
+        return heapq.merge(added, self._stored(start)) if added else self._stored(start)
+
+    def _stored(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        skipped, end = self._skipped
+        with self._reading() as source, open_cursor(source.db, fill_cache=False) as cursor:
+            before = walk(cursor, start, skipped)
+            for key in chain(before, walk(cursor, max(start, end), SNAPSHOT_END)):
+                if key not in self._replaced:
+                    yield key, resolve(source.files, key, cursor.value())
+
+    def summary(self) -> SnapshotSummary:
+        """Return the summary of the snapshot.  Raises :exc:`ValueError` before the last chunk."""
+        if not self._ended:
+            raise ValueError("the snapshot was not read to its end")
+        return self._tally.summary()
+
+
+@define(eq=False)
+class SnapshotWriter:
+    """Builds ``db.new/`` from received chunks.  All methods must be called in a disk thread."""
+
+    _directory: Path
+    _health: Health
+    place: tuple[int, int] = field(default=(0, 0), init=False)
+    """The index and the term of the snapshot, known when it is finished."""
+    finished: bool = field(default=False, init=False)
+    _db: LevelDB | None = field(default=None, init=False)
+    """None until the first chunk is written."""
+    _tally: _Tally = field(factory=_Tally, init=False)
+    _last: bytes = field(default=b"", init=False)
+    _accepted: list[Item] = field(factory=list, init=False)
+    """The keys and values that are not written yet."""
+
+    @property
+    def position(self) -> bytes:
+        """The key from which the reader must send the next chunk."""
+        return self._last + b"\x00" if self._last else b""
+
+    def write(self, chunk: bytes) -> None:
+        """Add a chunk.  Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` if it is wrong."""
+        self.accept(chunk)
+        self.write_accepted()
+
+    def accept(self, chunk: bytes) -> None:
+        """Check a chunk, and keep it in memory.  Raises :exc:`SnapshotRejected`."""
+        items = split_chunk(chunk)
+        for key, _ in items:
+            if not max(self._last, SNAPSHOT_START) <= key < SNAPSHOT_END or key == self._last:
+                raise SnapshotRejected(f"key {key[:40]!r} is out of order")
+            self._last = key
+        self._tally.add(chunk, len(items))
+        self._accepted += items
+
+    def write_accepted(self) -> None:
+        """Write the chunks that are kept in memory.  Raises :exc:`StoreFailed`."""
+        if self._accepted:
+            with self._health, self._open().write_batch(transaction=True) as batch:
+                for key, value in self._accepted:
+                    batch.put(key, value)
+            self._accepted = []
+
+    def finish(self, expected: SnapshotSummary, meta: SnapshotMeta) -> None:
+        """Check the received snapshot, and make it durable.
+
+        Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` after removing a wrong snapshot.
+        """
+        self.write_accepted()
+        with self._health:
+            covered = load(self._open(), COVERED, Covered) or Covered()
+            self.place = covered.index, covered.term
+        if self._tally.summary() != expected:
+            self.abort()
+            raise SnapshotRejected("the snapshot received is not the one that was sent")
+        if self.place != (meta.index, meta.term):
+            self.abort()
+            raise SnapshotRejected(
+                f"the snapshot is of index {self.place[0]} (term {self.place[1]}), "
+                f"not of {meta.index} (term {meta.term})"
+            )
+        with self._health:
+            flush(self._open())
+        self.finished = True
+
+    def complete(self, identity: Identity, checkpoint: Checkpoint) -> None:
+        """Add the records of this node, so that the database can replace the present one."""
+        with self._health:
+            db = self._open()
+            complete(db, identity, checkpoint, self.place)
+            db.close()
+            sync_directory(self._directory)
+
+    def abort(self) -> None:
+        """Remove the received snapshot."""
+        if self._db is not None:
+            self._db.close()
+            shutil.rmtree(self._directory / DATABASE_NEW, ignore_errors=True)
+        self.finished = False
+
+    def _open(self) -> LevelDB:
+        """Return the new database, which the first call creates."""
+        if self._db is None:
+            path = self._directory / DATABASE_NEW
+            if path.exists():
+                shutil.rmtree(path)
+            self._db = open_database(path, create=True)
+        return self._db
+
+
+def split_chunk(chunk: bytes) -> list[Item]:
+    """Return the key and the value of every record of a chunk."""
+    found = []
+    start = 0
+    while start < len(chunk):
+        key_start = start + _LENGTHS.size
+        if key_start > len(chunk):
+            raise SnapshotRejected("a chunk ends inside a record")
+        key_length, value_length = _LENGTHS.unpack_from(chunk, start)
+        value_start = key_start + key_length
+        end = value_start + value_length
+        if end > len(chunk):
+            raise SnapshotRejected("a chunk ends inside a record")
+        found.append((chunk[key_start:value_start], chunk[value_start:end]))
+        start = end
+    return found
+
+
+def complete(
+    db: LevelDB, identity: Identity, checkpoint: Checkpoint, place: tuple[int, int] = (0, 0)
+) -> None:
+    """Write the records that mark a database as complete, and flush everything.
+
+    An interrupted flush stores only the first batches, so these records are never stored without
+    all others.
+    """
+    with db.write_batch(transaction=True) as batch:
+        batch.put(FORMAT, encode(FORMAT, FORMAT_VERSION))
+        batch.put(IDENTITY, encode(IDENTITY, identity))
+        batch.put(CHECKPOINT, encode(CHECKPOINT, checkpoint))
+        batch.put(INSTALLED, encode(INSTALLED, place))
+    flush(db)
+
+
+def swap_in(directory: Path) -> None:
+    """Replace the database ``db`` by the complete ``db.new``, and keep it as ``db.old``."""
+    old = directory / DATABASE_OLD
+    if old.exists():
+        shutil.rmtree(old)
+    (directory / DATABASE).rename(old)
+    (directory / DATABASE_NEW).rename(directory / DATABASE)
+    sync_directory(directory)
+
+
+def repair(directory: Path) -> None:
+    """Finish or undo a swap that a crash has interrupted.  Raises :exc:`StoreDamaged`."""
+    state, new, old = (directory / name for name in (DATABASE, DATABASE_NEW, DATABASE_OLD))
+    # If a process was killed before it synced its renames, a power cut could still undo them after
+    # the log has come to rely on them.
+    sync_directory(directory)
+    if state.exists():
+        shutil.rmtree(new, ignore_errors=True)  # opening the database may need its space
+        return
+    if new.exists() and _is_complete(new):
+        new.rename(state)
+    elif old.exists():
+        old.rename(state)
+    else:
+        raise StoreDamaged("the directory db is missing")
+    sync_directory(directory)
+
+
+def _is_complete(path: Path) -> bool:
+    try:
+        db = open_database(path)
+    except (plyvel.Error, StoreDamaged, OSError):
+        return False
+    try:
+        return read(db, INSTALLED) is not None
+    finally:
+        db.close()
+
+
+def remove_leftovers(directory: Path) -> None:
+    """Remove the directories that an installation has left, whether it was finished or not."""
+    for name in (DATABASE_NEW, DATABASE_OLD):
+        shutil.rmtree(directory / name, ignore_errors=True)
+    sync_directory(directory)

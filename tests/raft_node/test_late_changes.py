@@ -1,0 +1,105 @@
+"""Late copies of requests that change the members or the leader."""
+
+from twisted.internet.defer import Deferred
+
+from tests.raft_node.harness_cluster import HarnessClusterTestCase
+from uring.api.schema import members
+from uring.api.schema.idempotent_tasks import Stamp, run_once
+from uring.api.schema.tokens import AddToken, RemoveToken
+from uring.core.keyspace import idempotency
+from uring.core.keyspace.commands import Call, Grant, Stamped
+from uring.errors import (
+    Conflict,
+    IdempotencyKeyReused,
+    NotFound,
+    NotMember,
+    StampExpired,
+    Unavailable,
+)
+from uring.raft_node.members.cluster_version import VERSION
+from uring.raft_node.peers.messages import AdminRequest
+
+
+class LateChangeTests(HarnessClusterTestCase):
+    def setUp(self):
+        self.leader = self.found(3).node
+        self.call = Call("call", self.leader.engine.stamp())
+
+    def run_at(self, node_id, task, call=None):
+        running = Deferred.fromCoroutine(run_once(self.harnesses[node_id].node.engine, task, call))
+        self.pass_time(2)
+        return running
+
+    def add_learner(self):
+        added = self.leader.engine.add_member(4, "host:4", True)
+        self.pass_time(1)
+        self.successResultOf(added)
+
+    def remove_and_add(self):
+        self.add_learner()
+        self.successResultOf(self.run_at(2, members.RemoveNode(4), self.call))
+        self.assertNotIn(4, self.leader.engine.members())
+        self.add_learner()
+
+    def test_empty_node(self):
+        """It does not know the cluster version, so it must not say that there are no stamps."""
+        self.start(4)
+        self.failureResultOf(self.run_at(4, Stamp()), NotMember)
+
+    def test_removal(self):
+        self.remove_and_add()
+        self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
+        self.assertIn(4, self.leader.engine.members())
+
+    def test_removal_without_an_answer(self):
+        """The change itself finishes its call, also if the node that was asked has ended."""
+        self.add_learner()
+        self.leader.engine.remove_member(4, False, self.call)
+        self.pass_time(1)
+        self.assertTrue(self.harnesses[3].node.engine.is_finished(self.call))
+
+    def test_follower_has_paused(self):
+        """A follower may pause after its own check, and ask the leader much later."""
+        self.remove_and_add()
+        late = {"action": "remove", "node_id": 4, "address": "", "idempotency_key": "call"}
+        self.leader.peers.receive(3, [AdminRequest(to=1, from_=3, stamp=self.call.stamp, **late)])
+        self.pass_time(2)
+        self.assertIn(4, self.leader.engine.members())
+
+    def test_refused_removal(self):
+        self.failureResultOf(self.run_at(2, members.RemoveNode(4), self.call), NotFound)
+        self.add_learner()
+        self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
+
+    def test_reused_key_does_not_confirm_the_removal_of_another_token(self):
+        _, first, second = (
+            self.successResultOf(self.run_at(1, AddToken(role)))[1]["id"]
+            for role in ("admin", "write", "write")
+        )
+        self.successResultOf(self.run_at(2, RemoveToken(first), self.call))
+        self.failureResultOf(self.run_at(3, RemoveToken(second), self.call), IdempotencyKeyReused)
+        self.failureResultOf(self.run_at(3, RemoveToken(first), self.call), NotFound)
+        transfer = self.run_at(3, members.TransferLeader(2), self.call)
+        self.failureResultOf(transfer, IdempotencyKeyReused)
+
+    def test_expired(self):
+        self.add_learner()
+        self.failureResultOf(self.run_at(2, members.RemoveNode(4), Call("a", 99)), StampExpired)
+        self.assertIn(4, self.leader.engine.members())
+
+    def test_transfer(self):
+        self.successResultOf(self.run_at(3, members.TransferLeader(2), self.call))
+        self.successResultOf(self.run_at(3, members.TransferLeader(1)))
+        self.failureResultOf(self.run_at(3, members.TransferLeader(2), self.call), Conflict)
+        self.assertTrue(self.leader.raft.is_leader)
+
+
+class EarlierVersionTests(HarnessClusterTestCase):
+    def test_paused_node_keeps_the_stamp(self):
+        """The cluster version may have been raised during its pause, and with it the rules."""
+        self.found(2)
+        follower, answers = self.harnesses[2], []
+        self.patch(idempotency, "STAMPS_VERSION", VERSION + 1)
+        follower.node.reads.caught_up_at = float("-inf")
+        follower.node.engine.submit([Stamped("call", Grant(5000), 1)], answers.extend)
+        self.assertIsInstance(answers[0], Unavailable)

@@ -1,0 +1,108 @@
+"""Queries that may take long, and computations: they run in threads."""
+
+from __future__ import annotations
+
+import sys
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.commands import get, put, values
+from tests.support.node_harness import NodeHarness, make_harness
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.work_budget import Budget
+from uring.errors import Unavailable
+from uring.raft_node.requests import queries
+from uring.raft_node.requests.queries import QUICK_KEYS, SWITCH_SECONDS, short_switch_interval
+from uring.raft_node.store.failures import StoreFailed
+
+ALL = Range(CLIENT, after(CLIENT))
+
+
+class NodeTestCase(SynchronousTestCase):
+    """A leader with one key, whose threads work when they are told."""
+
+    def setUp(self) -> None:
+        self.harness: NodeHarness = make_harness(self.mktemp())
+        self.addCleanup(self.harness.close)
+        self.harness.settle()
+        self.harness.submit(put("a", "1"))
+        self.harness.settle()
+
+
+class QueryTests(NodeTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(queries, "SMALL_BUDGET", Budget(0, 0))  # as if the ranges had many keys
+
+    def test_in_a_thread(self) -> None:
+        """A query that may read many keys does not keep the reactor; others are answered."""
+        for stale in (True, False):
+            answers = self.harness.query(ALL, stale)
+            one = self.harness.query(get("a"), stale)
+            few = self.harness.query(Range(CLIENT, after(CLIENT), limit=QUICK_KEYS), stale)
+            self.harness.clock.advance(0)
+            self.assertEqual((answers, values(one), values(few)), ([], ["1"], ["1"]))
+            self.harness.settle()
+            self.assertEqual(values(answers), ["1"])
+
+    def test_sees_what_was_there(self) -> None:
+        """It is answered from the state of when it was its turn."""
+        answers = self.harness.query(ALL, stale=True)
+        self.harness.submit(put("a", "2"))
+        self.harness.clock.advance(0)
+        self.harness.disk.run_all()
+        self.harness.clock.advance(0)
+        self.assertEqual(values(self.harness.query(get("a"), stale=True)), ["2"])
+        self.harness.reader.run_all()
+        self.assertEqual(values(answers), ["1"])
+
+    def test_state_that_cannot_be_read(self) -> None:
+        """The client gets the error, and the node goes on until a write fails."""
+        answers = self.harness.query(ALL, stale=True)
+        self.harness.reader.fail_next(RuntimeError("the snapshot is gone"))
+        self.harness.reader.run_one()
+        (error,) = answers
+        self.assertIsInstance(error, Unavailable)
+        self.assertEqual(self.harness.stopped, [])
+
+    def test_several(self) -> None:
+        """Reads that are answered together do not depend on each other."""
+        found, missing = self.harness.query(get("a")), self.harness.query(get("b"))
+        self.harness.settle()
+        self.assertEqual((values(found), values(missing)), (["1"], [None]))
+
+    def test_several_after_a_failure(self) -> None:
+        """If the database has failed, each read gets an error."""
+        health = self.harness.directory.state.health
+        self.patch(health, "failure", StoreFailed("the disk is gone"))
+        answers = [self.harness.query(get("a")), self.harness.query(get("b"))]
+        self.harness.settle()
+        for (error,) in answers:
+            self.assertIsInstance(error, Unavailable)
+
+
+class ComputeTests(NodeTestCase):
+    def test_result(self) -> None:
+        """The result and an exception come back; a node that has stopped computes nothing."""
+        engine = self.harness.node.engine
+        results = engine.compute(lambda: 6 * 7), engine.compute(lambda: 1 // 0)
+        self.assertNoResult(results[0])
+        self.harness.background.run_all()
+        self.assertEqual(self.successResultOf(results[0]), 42)
+        self.failureResultOf(results[1], ZeroDivisionError)
+        self.harness.node.stop()
+        self.failureResultOf(engine.compute(lambda: 1), Unavailable)
+
+
+class SwitchIntervalTests(SynchronousTestCase):
+    def test_short_while_it_lasts(self) -> None:
+        """Threads take short turns until the last one who wants them has finished."""
+        self.patch(queries, "_is_allowed", True)
+        usual = sys.getswitchinterval()
+        with short_switch_interval():
+            with short_switch_interval():
+                self.assertAlmostEqual(sys.getswitchinterval(), SWITCH_SECONDS)
+            self.assertAlmostEqual(sys.getswitchinterval(), SWITCH_SECONDS)
+        self.assertAlmostEqual(sys.getswitchinterval(), usual)
