@@ -15,12 +15,12 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from docs.generate import REFERENCE, doctor, errors, limits, renewed_pages, variables
 from tests.compat import surface
-from uring.api.client_limits import Limits
-from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.cli import exit_codes
 from uring.client.websocket_session import BATCH_COMMANDS_MAX
 from uring.core.keyspace import limits as keyspace_limits
 from uring.errors import UringError
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
 from uring.testing import start_node
 from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 

@@ -6,11 +6,6 @@ from itertools import pairwise
 
 from docs.generate.markdown import number, prose, require_described, size, table
 from uring.api.etcd.ranges import RESPONSE_BYTES_MAX
-from uring.api.schema import lock_holders, timer_search
-from uring.api.schema import timer_counts as timer_views
-from uring.api.schema.arguments import PAGE_BYTES, PAGE_MAX
-from uring.api.schema.named_sets import SETS_MAX
-from uring.api.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.cli import json_input
 from uring.cli.import_export import importer
 from uring.client.argument_checks import DATA_BYTES_MAX
@@ -25,6 +20,11 @@ from uring.core.ring import model as ring
 from uring.core.ring import plans, transfers
 from uring.core.watch import timeouts
 from uring.raft_node.monitoring.timeline import EVENTS_MAX
+from uring.request_handlers import lock_holders, timer_search
+from uring.request_handlers import timer_counts as timer_views
+from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
+from uring.request_handlers.named_sets import SETS_MAX
+from uring.request_handlers.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.server.limit_options import GROUPS, AllLimits
 from uring.server.log_observers import WARNINGS_MAX
 from uring.utils.inputs.toml_file import TOML_BYTES_MAX

@@ -6,13 +6,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
-from uring.api.authorization import Guard
-from uring.api.schema.locks import Unlock
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
 from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import Grant, Revoke, RevokeWithin
 from uring.errors import Forbidden
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.locks import Unlock
 
 WRITER = Token("b" * 16, bytes(32), "write", prefixes=("jobs/",))
 ADMIN = Token("a" * 16, bytes(32), "admin")

@@ -7,8 +7,8 @@ from typing import Any
 from attrs import evolve
 
 from tests.support.http import SiteTestCase, complete, parse
-from uring.api.client_limits import Limits
 from uring.api.site import SWEEP_SECONDS
+from uring.request_handlers.client_limits import Limits
 
 
 class BadBodyTests(SiteTestCase):

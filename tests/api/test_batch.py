@@ -14,13 +14,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
-from uring.api.client_limits import Limits
-from uring.api.schema.websocket_messages import CONTROL
-from uring.api.websocket.session import READS_MAX, Session
 from uring.core.engine.callbacks import Done
 from uring.core.keyspace.commands import RangeResult
 from uring.core.keyspace.records import CLIENT
 from uring.errors import Overloaded
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import READS_MAX, Session
+from uring.request_handlers.websocket_messages import CONTROL
 
 
 def put(rid: int, key: str = "k", value: str = "v") -> dict[str, Any]:

@@ -12,9 +12,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import masked
-from uring.api.client_limits import Limits
 from uring.api.http.connection import ABORT_SECONDS
 from uring.api.site import SWEEP_SECONDS, make_site
+from uring.request_handlers.client_limits import Limits
 
 LIMITS = Limits(body_bytes=100)
 

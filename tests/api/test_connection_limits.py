@@ -4,9 +4,9 @@ from twisted.internet.endpoints import TCP4ServerEndpoint
 from twisted.logger import capturedLogs, formatEvent
 
 from tests.support.http import SiteTestCase, complete, parse
-from uring.api.client_limits import Limits
 from uring.api.http.refused_connections import CONNECTIONS_MAX
 from uring.raft_node.peers.framing import PeerLimits
+from uring.request_handlers.client_limits import Limits
 from uring.server.shared_port import PeerOrHttpFactory
 
 

@@ -22,12 +22,12 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.fake_engine import FakeEngine
 from tests.support.watch_harness import Recorder
-from uring.api.client_limits import Limits
-from uring.api.schema.watch_events import event_texts
-from uring.api.websocket.session import Session
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Notification, Watch
 from uring.errors import Overloaded, Unavailable
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.watch_events import event_texts
+from uring.request_handlers.websocket.session import Session
 
 LIMIT = 4
 KEYS = st.sampled_from(("a", "b", "\u20ac"))

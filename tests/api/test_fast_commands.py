@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from tests.api.test_session import SessionTestCase
 from tests.selection import slow
-from uring.api.websocket import fast_commands
-from uring.api.websocket.session import READS_MAX
 from uring.core.keyspace.commands import Put
 from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from uring.request_handlers.websocket import fast_commands
+from uring.request_handlers.websocket.session import READS_MAX
 
 KEYS = st.sampled_from(["a", "ä", "binary"])
 GETS = st.fixed_dictionaries({"rid": st.integers(-9, 99), "key": KEYS})

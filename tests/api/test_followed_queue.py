@@ -6,10 +6,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.api.test_multiplexing import Peer
 from tests.support.fake_engine import FakeEngine
-from uring.api.websocket import lock_queue_cache
 from uring.core.keyspace.commands import DeleteRange, Put, Range, Revoke
 from uring.core.watch import hub
 from uring.errors import Unavailable
+from uring.request_handlers.websocket import lock_queue_cache
 
 LEASES = range(1, 7)
 STEPS = 120

@@ -6,7 +6,6 @@ import time
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from tests.support.job_keys import at, crashing_schedule, schedule_keys, timer_keys
-from uring.api.schema import timer_counts as timer_tasks
 from uring.core.diagnosis.jobs import check_schedules, check_timers
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
@@ -16,6 +15,7 @@ from uring.core.recipes.schedules.history import history_key
 from uring.core.recipes.schedules.keys import CRASHES, RUN
 from uring.core.recipes.schedules.state import Attempt, Crashes, encode
 from uring.core.recipes.timers import ClaimInfo, Keys
+from uring.request_handlers import timer_counts as timer_tasks
 
 
 class JobsTestCase(SiteTestCase):

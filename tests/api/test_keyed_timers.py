@@ -2,12 +2,12 @@
 
 from tests.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
-from uring.api.schema import keyed_timer_counts
 from uring.core.diagnosis.jobs import check_timers
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.timers import WorkerInfo
+from uring.request_handlers import keyed_timer_counts
 
 
 class KeyedTestCase(TimerRoutesTestCase):

@@ -1,10 +1,10 @@
 """Copies of requests that arrive after their call has ended, and after it was undone."""
 
 from tests.api.test_session import SessionTestCase
-from uring.api.schema import ring
-from uring.api.schema.idempotent_tasks import run_once
 from uring.core.keyspace import idempotency
 from uring.core.keyspace.commands import Call, Step, Txn
+from uring.request_handlers import ring
+from uring.request_handlers.idempotent_tasks import run_once
 
 
 class LateCopyTests(SessionTestCase):

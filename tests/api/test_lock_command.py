@@ -1,10 +1,10 @@
 """The command Lock of the WebSocket."""
 
 from tests.api.test_multiplexing import Peer, PeerTestCase
-from uring.api.websocket import lock_queue_cache
 from uring.core.keyspace import leases
 from uring.core.keyspace.commands import DeleteRange, Grant, Put, Revoke
 from uring.errors import NoLeader
+from uring.request_handlers.websocket import lock_queue_cache
 
 
 class LockTests(PeerTestCase):

@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.core.auth.permissions import COMMANDS
 from tests.selection import slow
 from tests.support.fake_engine import FakeEngine
-from uring.api.client_limits import Limits
-from uring.api.websocket.session import Session
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
 
 JUNK: tuple[Any, ...] = (None, True, -1, 0, 1.5, 1 << 64, "", "a", "\x00:", [], [7], {}, {"a": 1})
 BEFORE: tuple[tuple[str, Any], ...] = (

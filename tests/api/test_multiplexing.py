@@ -7,10 +7,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, WebSocketClient, masked
 from tests.support.waiting import until
-from uring.api.client_limits import Limits
-from uring.api.schema import replies
-from uring.api.websocket.session import Session
 from uring.core.keyspace.commands import Grant, Put
+from uring.request_handlers import replies
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
 
 BINARY = {"base64": "/w=="}
 

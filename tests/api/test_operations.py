@@ -9,8 +9,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from tests.support.commands import put
 from tests.support.http import SiteTestCase
 from uring.api.dashboard import ASSETS
-from uring.api.schema.readiness import BEHIND_MAX, ready
 from uring.errors import Unavailable
+from uring.request_handlers.readiness import BEHIND_MAX, ready
 
 
 class MetricsTests(SiteTestCase):

@@ -11,12 +11,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase
 from uring.api.authentication import Authenticator
-from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
 from uring.api.http.fast_parser import PlainParser
 from uring.api.http.request import UringRequest
 from uring.api.websocket import protocol
 from uring.api.websocket.protocol import SessionFactory, SessionProtocol
+from uring.request_handlers.client_limits import Limits
 from uring.utils.reactor.fair_share import FairShare
 
 

@@ -7,8 +7,8 @@ from typing import Any
 from urllib.parse import quote
 
 from tests.support.http import Response, SiteTestCase
-from uring.api.schema.arguments import PAGE_MAX
 from uring.core.keyspace.limits import TXN_OPERATIONS_MAX, VALUE_BYTES_MAX
+from uring.request_handlers.arguments import PAGE_MAX
 
 
 class ServiceTestCase(SiteTestCase):

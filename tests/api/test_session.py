@@ -15,13 +15,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import SiteTestCase, masked
-from uring.api.client_limits import Limits
 from uring.api.rest.single_key import PutBody
-from uring.api.schema import decode, kv, ring
-from uring.api.websocket.session import Session
 from uring.core.keyspace.commands import Command
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.errors import BadRequest, OutcomeUnknown, Unavailable
+from uring.request_handlers import decode, kv, ring
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
 
 
 class SessionTestCase(SynchronousTestCase):

@@ -4,9 +4,9 @@ import time
 
 from tests.api.test_jobs import JobsTestCase
 from tests.support.job_keys import timer_keys
-from uring.api.schema import timer_charts
 from uring.core.engine import timer_activity
 from uring.core.engine.timer_activity import KEPT_SECONDS, STEP_SECONDS
+from uring.request_handlers import timer_charts
 
 
 class ChartTests(JobsTestCase):

@@ -6,12 +6,12 @@ import msgspec
 
 from tests.api.test_jobs import JobsTestCase
 from tests.support.job_keys import at, schedule_keys, timer_keys
-from uring.api.schema import timer_actions, timer_search
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timer_history import Event, SetOptions, add_event
 from uring.core.recipes.timers import ClaimInfo, Keys, Record
+from uring.request_handlers import timer_actions, timer_search
 
 KEYS, DAY_MS = Keys("mail"), 86_400_000
 FAILED = {"error": "OSError", "failed": True, "attempts": 1, "traceback": "line 7"}

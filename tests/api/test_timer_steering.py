@@ -2,12 +2,12 @@
 
 from tests.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
 from tests.support.job_keys import at, timer_keys
-from uring.api.schema import timer_actions, timer_steering
 from uring.core.diagnosis.jobs import check_timers
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
+from uring.request_handlers import timer_actions, timer_steering
 
 
 def waiting(name, seconds, timetable=None, **fields):

@@ -11,13 +11,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import cas, put
 from tests.support.fake_engine import FakeEngine
 from tests.support.http import RawClient, SiteTestCase, parse
-from uring.api.client_limits import Limits
-from uring.api.schema.watch_events import CHANNELS, read_keys, read_ring
 from uring.core.keyspace.commands import Command, Compact, Txn
 from uring.core.keyspace.records import CLIENT
 from uring.core.ring.plans import NewNode
 from uring.core.ring.rings import Rings
 from uring.core.watch.timeouts import WAIT_SECONDS
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.watch_events import CHANNELS, read_keys, read_ring
 
 
 class WatchTestCase(SiteTestCase):

@@ -8,9 +8,9 @@ from attrs import evolve
 
 from tests.selection import slow
 from tests.support.http import SiteTestCase, WebSocketClient, masked
-from uring.api.client_limits import Limits
 from uring.api.websocket.protocol import PONG_SECONDS
 from uring.errors import OutcomeUnknown, Unavailable
+from uring.request_handlers.client_limits import Limits
 
 
 class ControlTests(SiteTestCase):

@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.api.schema.replies import refusal, reply
 from uring.api.websocket.fast_frames import text_frames
 from uring.cli.commands.del_ import remove_all
 from uring.cli.load_generator.connection import Connection, SendTimes
@@ -21,6 +20,7 @@ from uring.cli.load_generator.websocket import WebSocketConnection
 from uring.client import Item, Page, Reply
 from uring.client.errors import ProtocolError
 from uring.errors import BadRequest, Unavailable
+from uring.request_handlers.replies import refusal, reply
 from uring.utils.runtime.twisted import TwistedRuntime
 
 

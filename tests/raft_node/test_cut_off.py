@@ -3,12 +3,12 @@
 from tests.raft_node.test_node import NodeTestCase
 from tests.support.commands import get, put
 from tests.support.node_harness import ELECTION, TICK
-from uring.api.schema.locks import Unlock
 from uring.core.engine.callbacks import Retryable
 from uring.core.keyspace.commands import Once, RevokeWithin
 from uring.errors import NoLeader, OutcomeUnknown
 from uring.raft_node.peers.messages import Forward
 from uring.raft_node.raft.messages import Heartbeat, ReadIndex
+from uring.request_handlers.locks import Unlock
 
 
 class CutOffTests(NodeTestCase):

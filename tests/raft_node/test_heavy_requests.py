@@ -7,7 +7,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.commands import delete, get, put, values
 from tests.support.disk import ManualDisk
 from tests.support.node_harness import TICK, make_harness
-from uring.api.authorization import Guard
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
 from uring.core.keyspace import idempotency, omitted_values, state_machine, txn
@@ -31,6 +30,7 @@ from uring.raft_node.members import bootstrap
 from uring.raft_node.raft.types import EntryKind
 from uring.raft_node.requests import queries
 from uring.raft_node.requests.command_batches import REST_SECONDS
+from uring.request_handlers.authorization import Guard
 
 ALL = Range(b"k", b"l")
 ADMIN = Token("0" * 16, tokens.digest("a"), "admin")

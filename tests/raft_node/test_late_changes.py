@@ -3,9 +3,6 @@
 from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
-from uring.api.schema import members
-from uring.api.schema.idempotent_tasks import Stamp, run_once
-from uring.api.schema.tokens import AddToken, RemoveToken
 from uring.core.keyspace import idempotency
 from uring.core.keyspace.commands import Call, Grant, Stamped
 from uring.errors import (
@@ -18,6 +15,9 @@ from uring.errors import (
 )
 from uring.raft_node.members.cluster_version import VERSION
 from uring.raft_node.peers.messages import AdminRequest
+from uring.request_handlers import members
+from uring.request_handlers.idempotent_tasks import Stamp, run_once
+from uring.request_handlers.tokens import AddToken, RemoveToken
 
 
 class LateChangeTests(HarnessClusterTestCase):

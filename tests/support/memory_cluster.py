@@ -17,9 +17,6 @@ from twisted.internet.task import Clock, LoopingCall
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.rest import Response, as_command, as_message, as_response
-from uring.api.client_limits import Limits
-from uring.api.schema.timer_counts import GetTimers
-from uring.api.websocket.session import Session
 from uring.client import Client
 from uring.client.websocket_session import WebSocketSession
 from uring.core.keyspace import leases
@@ -27,6 +24,9 @@ from uring.core.keyspace.commands import Lease
 from uring.core.keyspace.state_machine import Applied, StateMachine
 from uring.errors import Unavailable
 from uring.raft_node.maintenance.lease_expiry import LeaseExpiry
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.timer_counts import GetTimers
+from uring.request_handlers.websocket.session import Session
 
 TICK = 0.05
 ADDRESS = "127.0.0.1:8081"

@@ -7,14 +7,14 @@ from typing import Any, TypeAlias
 
 from attrs import define, field, frozen
 
-from uring.api.authorization import WHO, Guard
-from uring.api.client_limits import Limits
 from uring.api.dashboard import ASSETS
 from uring.api.rest.single_key import Keys
-from uring.api.token_guards import TokenGuards
 from uring.core.auth.tokens import Token
 from uring.core.engine.interface import Engine
 from uring.errors import Unauthorized
+from uring.request_handlers.authorization import WHO, Guard
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.token_guards import TokenGuards
 
 PUBLIC = frozenset(
     (

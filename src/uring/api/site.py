@@ -14,18 +14,18 @@ from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 
 from uring.api.authentication import PROBES, Authenticator, certificate_name, is_about_the_node
-from uring.api.client_limits import Limits
 from uring.api.http.connection import UringChannel
 from uring.api.http.refused_connections import OverflowFactory
 from uring.api.http.request import UringRequest
 from uring.api.rest.base_routes import refuse
 from uring.api.rest.resource import Rest
 from uring.api.rest.single_key import PREFIXES, Keys
-from uring.api.schema import replies
-from uring.api.schema.replies import Response
 from uring.api.websocket.protocol import SessionFactory
 from uring.core.engine.interface import Engine
 from uring.errors import Forbidden, UpgradeRequired, UringError
+from uring.request_handlers import replies
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.replies import Response
 from uring.utils.reactor.fair_share import FairShare
 
 SWEEP_SECONDS = 1.0

@@ -8,8 +8,8 @@ from typing import Any, Self
 import attrs
 from attrs import field, frozen
 
-from uring.api.client_limits import Limits
 from uring.raft_node.peers.framing import PeerLimits
+from uring.request_handlers.client_limits import Limits
 from uring.utils.inputs.misspellings import suggestion
 from uring.utils.inputs.units import parse_duration, parse_size
 

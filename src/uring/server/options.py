@@ -14,10 +14,10 @@ import attrs
 from attrs import field, frozen
 from twisted.python import usage
 
-from uring.api.client_limits import Limits
 from uring.core.ring.model import SIZE_MAX
 from uring.raft_node.peers.address import canonical
 from uring.raft_node.settings import HISTORY_CAP_BYTES
+from uring.request_handlers.client_limits import Limits
 from uring.server import option_values as values
 from uring.server.cluster_options import initial_peers, token_digest, with_certificate
 from uring.server.config_file import Argument, Kind, arguments

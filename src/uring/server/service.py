@@ -17,7 +17,6 @@ from twisted.internet.defer import DeferredList
 
 import uring
 from uring.api.etcd.server import Publication
-from uring.api.schema import timer_charts
 from uring.core.auth.tokens import INITIAL, Token
 from uring.core.partitions.keeper import Keeper
 from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
@@ -37,6 +36,7 @@ from uring.raft_node.settings import NodeSettings
 from uring.raft_node.store.directory import DataDirectory
 from uring.raft_node.store.disk_thread import DiskThread
 from uring.raft_node.store.file_permissions import is_exposed
+from uring.request_handlers import timer_charts
 from uring.server import admin_token, initial_cluster
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest

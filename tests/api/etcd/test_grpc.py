@@ -11,7 +11,6 @@ from twisted.internet import reactor
 
 from tests.api.etcd.base import EtcdTestCase, GrpcClient, b64
 from tests.selection import slow
-from uring.api.client_limits import Limits
 from uring.api.etcd import grpc, http2
 from uring.api.etcd.calls import ELECTION_SECONDS
 from uring.api.etcd.http2 import PONG_SECONDS
@@ -34,6 +33,7 @@ from uring.core.etcd_protocol.http2_frames import (
 )
 from uring.core.keyspace.limits import KEY_BYTES_MAX
 from uring.errors import NoLeader, OutcomeUnknown
+from uring.request_handlers.client_limits import Limits
 
 PUT = m.PutRequest(b"a", b"1")
 

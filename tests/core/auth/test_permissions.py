@@ -14,15 +14,15 @@ from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, WebSocketClient, complete, has_head, parse
 from uring.api.authentication import Authenticator
-from uring.api.client_limits import Limits
 from uring.api.rest.resource import Rest
-from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token, digest
 from uring.core.engine.requests import update
 from uring.core.keyspace.commands import Grant
 from uring.core.ring.plans import NewNode
 from uring.core.ring.rings import Rings
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
 
 ROLES = (NOBODY, READ, WRITE, ADMIN)
 TENANT = "tenant"
@@ -472,7 +472,7 @@ class FailureTests(AccessTestCase):
 
     def test_addresses_are_bounded(self) -> None:
         """So many addresses are remembered, and the oldest is forgotten first."""
-        from uring.api import token_guards
+        from uring.request_handlers import token_guards
 
         self.patch(token_guards, "ADDRESSES_MAX", 2)
         failures = token_guards.Failures(Limits(token_failures=1), self.clock)

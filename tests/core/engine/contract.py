@@ -13,7 +13,6 @@ from twisted.internet.task import deferLater
 
 from tests.support.waiting import until
 from tests.support.watch_harness import Recorder, read_names
-from uring.api.schema.kv import found
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.changes import Change
@@ -34,6 +33,7 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.keys import after
 from uring.core.watch import Notification, Sink, Subscription, Watch
 from uring.errors import BadRequest, Conflict, FutureRevision, InternalError, UringError
+from uring.request_handlers.kv import found
 
 
 @define(eq=False)

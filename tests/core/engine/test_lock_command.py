@@ -4,10 +4,10 @@ from tests.api.test_multiplexing import Peer
 from tests.core.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
 from tests.support.waiting import until
-from uring.api.authorization import Guard
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant, Put, Revoke
 from uring.etcd_engine.engine import EtcdEngine
+from uring.request_handlers.authorization import Guard
 
 FIRST, SECOND = 2**52 + 9, 2**52 + 1
 

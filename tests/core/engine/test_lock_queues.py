@@ -4,13 +4,13 @@ from threading import get_ident
 
 from tests.core.engine.test_engines import EtcdTestCase, NodeTestCase
 from tests.selection import slow
-from uring.api import lock_admin
-from uring.api.authorization import Guard
-from uring.api.lock_admin import break_lock, find_names, read_queues
 from uring.core.auth import tokens
 from uring.core.engine.requests import read, update, write
 from uring.core.keyspace.commands import GetLease, Grant, Put
 from uring.errors import Forbidden, NotFound
+from uring.request_handlers import lock_admin
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.lock_admin import break_lock, find_names, read_queues
 
 
 class QueueContract:

@@ -10,8 +10,6 @@ from attrs import define, field
 
 from tests.long.sim.linearizable import Operation
 from tests.support.commands import cas, delete, get, put, single, value
-from uring.api.client_limits import Limits
-from uring.api.websocket.session import Session
 from uring.core.keyspace.commands import (
     Command,
     Compare,
@@ -25,6 +23,8 @@ from uring.core.keyspace.commands import (
 )
 from uring.core.keyspace.idempotency import STAMP_EXPIRED
 from uring.errors import OutcomeUnknown, Unavailable, UringError
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

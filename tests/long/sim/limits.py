@@ -9,7 +9,6 @@ from types import ModuleType
 from unittest.mock import patch
 
 from tests.long.sim import stores
-from uring.api.schema import watch_events
 from uring.core.keyspace import batch_deduplication, idempotency, state_machine
 from uring.core.keyspace import history as records
 from uring.core.keyspace.work_budget import Budget
@@ -21,6 +20,7 @@ from uring.raft_node.maintenance import log_compaction as compaction
 from uring.raft_node.requests import command_batches as proposals
 from uring.raft_node.requests import queries
 from uring.raft_node.store import database, state, value_log
+from uring.request_handlers import watch_events
 
 SHARE = 0.3
 """The share of clusters in which one limit is small."""

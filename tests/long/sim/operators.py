@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import maybeDeferred
 
 from tests.long.sim.process import address
-from uring.api.schema.members import RemoveNode
 from uring.errors import Unavailable
+from uring.request_handlers.members import RemoveNode
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

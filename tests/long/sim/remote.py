@@ -13,11 +13,11 @@ from twisted.internet.task import deferLater
 
 from tests.long.sim.clock import Call
 from tests.support.rest import as_command, as_message, as_response
-from uring.api.client_limits import Limits
-from uring.api.websocket.session import Session
 from uring.client import Client
 from uring.client.websocket_session import WebSocketSession
 from uring.errors import Unavailable
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from tests.long.sim.actors import Repeater, spawn
 from tests.support.commands import get, put, single
-from uring.api.authorization import Guard
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
 from uring.core.engine.interface import Engine
@@ -21,6 +20,7 @@ from uring.core.keyspace.entry_encoding import Proposal, encode
 from uring.core.keyspace.keys import AUTH
 from uring.errors import UringError
 from uring.raft_node.peers.messages import Forward
+from uring.request_handlers.authorization import Guard
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

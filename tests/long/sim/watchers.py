@@ -13,7 +13,6 @@ from attrs import define, field
 
 from tests.long.sim.clients import KEYS
 from tests.long.sim.ring import PREFIX
-from uring.api.schema.watch_events import read_keys, read_ring
 from uring.core.keyspace import history
 from uring.core.keyspace.changes import Change
 from uring.core.keyspace.commands import Range, RangeResult
@@ -21,6 +20,7 @@ from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import UringError
+from uring.request_handlers.watch_events import read_keys, read_ring
 
 if TYPE_CHECKING:
     from tests.long.sim.process import Life

@@ -12,12 +12,12 @@ from typing import Any
 from attrs import define
 
 from uring.api.authentication import Authenticator, certificate_name
-from uring.api.authorization import Guard
 from uring.api.etcd import errors
 from uring.api.etcd.response_header import header
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol import messages as m
 from uring.errors import Unauthorized
+from uring.request_handlers.authorization import Guard
 
 
 @define(eq=False)

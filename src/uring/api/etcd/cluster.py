@@ -11,7 +11,6 @@ from urllib.parse import urlsplit
 
 from uring.api.etcd import errors
 from uring.api.etcd.response_header import header
-from uring.api.schema.decode import check_address
 from uring.core.auth.permissions import ADMIN
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import ATTEMPTS, update, write
@@ -20,6 +19,7 @@ from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import MISSING, SYSTEM, KeyValue
 from uring.errors import BadRequest, Conflict, NotFound, Overloaded
+from uring.request_handlers.decode import check_address
 
 _URLS = SYSTEM + b"etcd/"
 """The prefix of the keys with the URLs of the members; the ID follows."""

@@ -9,10 +9,10 @@ from attrs import define, field
 
 from uring.api.etcd.errors import EtcdError
 from uring.api.etcd.streams import Stream
-from uring.api.schema.replies import Response
 from uring.core.engine.interface import Engine
 from uring.core.etcd_protocol.messages import Code, HealthCheckRequest, HealthCheckResponse
 from uring.errors import UringError
+from uring.request_handlers.replies import Response
 
 TEXT = b"text/plain; charset=utf-8"
 _LINEARIZABLE = "linearizable_read"

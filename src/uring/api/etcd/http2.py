@@ -15,12 +15,12 @@ from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from uring.api.client_limits import Limits
 from uring.api.etcd.http2_headers import HeaderDecoder, Headers
 from uring.api.etcd.http2_stream import Connection, Stream
 from uring.api.site import UringSite
 from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import Http2Error, Kind, Reason, frame, without_padding
+from uring.request_handlers.client_limits import Limits
 from uring.utils.reactor.sockets import write_now
 
 TURN_BYTES = 4 << 20

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import deque
 from typing import Protocol
 
-from uring.api.client_limits import Limits
 from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import Kind, Reason, frame
+from uring.request_handlers.client_limits import Limits
 
 _HEADERS, _DATA = int(Kind.HEADERS), int(Kind.DATA)  # members of an enum are slow to look up
 

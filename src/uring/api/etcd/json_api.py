@@ -25,7 +25,6 @@ from uring.api.etcd.ranges import LargeRange
 from uring.api.etcd.streams import Receiver
 from uring.api.http.large_bodies import send_pieces
 from uring.api.http.request import UringRequest
-from uring.api.schema import replies
 from uring.core.etcd_protocol.encoding import (
     REQUEST_FIELDS_MAX,
     Message,
@@ -34,6 +33,7 @@ from uring.core.etcd_protocol.encoding import (
     to_json,
 )
 from uring.errors import UringError
+from uring.request_handlers import replies
 
 VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
 T = TypeVar("T")

@@ -7,12 +7,12 @@ from typing import Any
 from twisted.internet.protocol import connectionDone
 from twisted.python.failure import Failure
 
-from uring.api.client_limits import Limits
 from uring.api.http.fast_parser import PlainParser
 from uring.api.http.request import UringRequest, is_ours
-from uring.api.schema import replies
-from uring.api.schema.replies import Response
 from uring.errors import BadRequest, UringError
+from uring.request_handlers import replies
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.replies import Response
 from uring.utils.reactor.http_channel import ExtensibleChannel
 from uring.utils.reactor.sockets import unsent_bytes, write_now
 

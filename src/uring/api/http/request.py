@@ -11,9 +11,9 @@ from twisted.internet.interfaces import IAddress
 from twisted.web.server import Request
 
 from uring import errors
-from uring.api.schema import replies
-from uring.api.schema.replies import Response
 from uring.errors import UringError
+from uring.request_handlers import replies
+from uring.request_handlers.replies import Response
 
 METHODS = frozenset(
     (b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"QUERY")

@@ -8,7 +8,7 @@ from twisted.web.http import Request
 
 from uring.api.rest.base_routes import Routes
 from uring.api.rest.parameters import name_in, parse_query
-from uring.api.schema.assignments import GetAllAssignments, GetAssignment, GetAssignments
+from uring.request_handlers.assignments import GetAllAssignments, GetAssignment, GetAssignments
 
 
 class ItemQuery(Struct, frozen=True):

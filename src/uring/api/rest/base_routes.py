@@ -9,20 +9,20 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.web.http import Request
 
-from uring.api.client_limits import Limits
 from uring.api.rest.conditional_requests import parse_call
 from uring.api.rest.parameters import ReadParameters, parse_query
 from uring.api.rest.route_table import RouteTable
-from uring.api.schema import replies
-from uring.api.schema.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
-from uring.api.schema.decode import decode
-from uring.api.schema.idempotent_tasks import run_once
-from uring.api.schema.kv import Repeatable
-from uring.api.schema.values import dumps
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Query
 from uring.errors import UringError
+from uring.request_handlers import replies
+from uring.request_handlers.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.decode import decode
+from uring.request_handlers.idempotent_tasks import run_once
+from uring.request_handlers.kv import Repeatable
+from uring.request_handlers.values import dumps
 
 T = TypeVar("T")
 

@@ -15,12 +15,12 @@ from zope.interface import implementer
 from uring.api.authentication import certificate_name
 from uring.api.rest.base_routes import Routes, as_json, body, respond, shielded
 from uring.api.rest.parameters import parse_id, parse_query
-from uring.api.schema import members, replies
-from uring.api.schema.arguments import Arguments
-from uring.api.schema.decode import decode
-from uring.api.schema.tokens import AddToken, GetTokens, RemoveToken
 from uring.core.engine.interface import BackupSource
 from uring.errors import NotFound, UringError
+from uring.request_handlers import members, replies
+from uring.request_handlers.arguments import Arguments
+from uring.request_handlers.decode import decode
+from uring.request_handlers.tokens import AddToken, GetTokens, RemoveToken
 
 _log = Logger(namespace="uring.rest")
 

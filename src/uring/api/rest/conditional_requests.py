@@ -14,11 +14,11 @@ from typing import Any
 from msgspec import Struct
 from twisted.web.http_headers import Headers
 
-from uring.api.schema.conditions import EXISTS, Condition, call_of, conditional, repeatable
 from uring.core.keyspace.commands import Call, DeleteRange, Put
 from uring.core.keyspace.limits import ONCE_KEY_BYTES_MAX
 from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest
+from uring.request_handlers.conditions import EXISTS, Condition, call_of, conditional, repeatable
 
 HEADERS = (b"if-match", b"if-none-match", b"idempotency-key", b"idempotency-stamp")
 _ETAG = re.compile(r'"([0-9]{1,19})"')

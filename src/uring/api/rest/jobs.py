@@ -7,16 +7,21 @@ from typing import Any
 from attrs import define
 from twisted.web.http import Request
 
-from uring.api.authorization import Guard
 from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import job_name_in, parse_query
-from uring.api.schema.schedules import GetHistory, GetSchedules, SteerSchedule
-from uring.api.schema.timer_actions import FailedTimers, RetryFailed, SteerTimer
-from uring.api.schema.timer_charts import GetTimerChart
-from uring.api.schema.timer_counts import GetAllTimers, GetTimers
-from uring.api.schema.timer_reads import GetTimer, OneTimer
-from uring.api.schema.timer_search import ListTimers, Search
-from uring.api.schema.timer_steering import CancelTimers, ChosenTimers, PauseTimers, ResumeTimers
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
+from uring.request_handlers.timer_actions import FailedTimers, RetryFailed, SteerTimer
+from uring.request_handlers.timer_charts import GetTimerChart
+from uring.request_handlers.timer_counts import GetAllTimers, GetTimers
+from uring.request_handlers.timer_reads import GetTimer, OneTimer
+from uring.request_handlers.timer_search import ListTimers, Search
+from uring.request_handlers.timer_steering import (
+    CancelTimers,
+    ChosenTimers,
+    PauseTimers,
+    ResumeTimers,
+)
 
 
 @define(eq=False, slots=False)

@@ -7,8 +7,8 @@ from twisted.web.http import Request
 
 from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import parse_id, parse_query
-from uring.api.schema import kv
-from uring.api.schema.lock_holders import BreakLock, ListLeases, ListLocks
+from uring.request_handlers import kv
+from uring.request_handlers.lock_holders import BreakLock, ListLeases, ListLocks
 
 
 @define(eq=False, slots=False)

@@ -12,11 +12,11 @@ from uring.api.http.large_bodies import send_pieces
 from uring.api.rest.base_routes import Routes, as_json, body, is_stale, respond, sized
 from uring.api.rest.conditional_requests import parse_conditions
 from uring.api.rest.parameters import parse_query
-from uring.api.schema import idempotent_tasks, kv, replies
-from uring.api.schema.conditions import repeatable
-from uring.api.websocket.session import run_commands
 from uring.core.engine.requests import write
 from uring.errors import BadRequest
+from uring.request_handlers import idempotent_tasks, kv, replies
+from uring.request_handlers.conditions import repeatable
+from uring.request_handlers.websocket.session import run_commands
 
 
 @define(eq=False, slots=False)

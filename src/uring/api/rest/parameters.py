@@ -9,9 +9,9 @@ from urllib.parse import unquote_to_bytes
 from msgspec import Struct
 from twisted.web.http import parse_qs
 
-from uring.api.schema.arguments import Consistency
-from uring.api.schema.decode import convert
 from uring.errors import BadRequest
+from uring.request_handlers.arguments import Consistency
+from uring.request_handlers.decode import convert
 
 T = TypeVar("T", bound=Struct)
 

@@ -9,8 +9,8 @@ from twisted.web.http import Request
 
 from uring.api.rest.base_routes import Routes, body
 from uring.api.rest.parameters import name_in
-from uring.api.schema.arguments import Arguments
-from uring.api.schema.partitions import GetAllPartitions, GetPartitions, Numbers, Steer
+from uring.request_handlers.arguments import Arguments
+from uring.request_handlers.partitions import GetAllPartitions, GetPartitions, Numbers, Steer
 
 
 class WorkerBody(Arguments, frozen=True):

@@ -27,21 +27,21 @@ from uring.api.rest.parameters import parse_query
 from uring.api.rest.partitions import PartitionRoutes
 from uring.api.rest.ring import RingRoutes
 from uring.api.rest.server_sent_events import serve_events
-from uring.api.schema import replies
-from uring.api.schema.arguments import ReadingTask
-from uring.api.schema.assignments import GetAllAssignments
-from uring.api.schema.asyncapi import asyncapi
-from uring.api.schema.node_status import (
+from uring.errors import MethodNotAllowed, NotFound, UringError
+from uring.request_handlers import replies
+from uring.request_handlers.arguments import ReadingTask
+from uring.request_handlers.assignments import GetAllAssignments
+from uring.request_handlers.asyncapi import asyncapi
+from uring.request_handlers.node_status import (
     GetCluster,
     GetFindings,
     GetTimeline,
     GetWarnings,
     ProbeDisk,
 )
-from uring.api.schema.readiness import Checks, ready, report
-from uring.api.schema.schedules import GetSchedules
-from uring.api.schema.timer_counts import GetAllTimers
-from uring.errors import MethodNotAllowed, NotFound, UringError
+from uring.request_handlers.readiness import Checks, ready, report
+from uring.request_handlers.schedules import GetSchedules
+from uring.request_handlers.timer_counts import GetAllTimers
 
 _log = Logger(namespace="uring.rest")
 

@@ -8,9 +8,9 @@ from werkzeug.exceptions import MethodNotAllowed
 
 from uring.api.rest.base_routes import Routes, as_json, body, refuse
 from uring.api.rest.parameters import parse_id, parse_query, text_after
-from uring.api.schema import ring, ring_transfers
-from uring.api.schema.decode import convert
 from uring.errors import NotFound
+from uring.request_handlers import ring, ring_transfers
+from uring.request_handlers.decode import convert
 
 
 @define(eq=False, slots=False)

@@ -12,14 +12,14 @@ from twisted.web.http import Request
 from zope.interface import implementer
 
 from uring.api.rest.parameters import parse_query
-from uring.api.schema import replies
-from uring.api.schema.values import dumps
-from uring.api.schema.watch_events import event_texts, last_of_revisions
-from uring.api.schema.websocket_messages import WatchArguments
-from uring.api.websocket.subscriptions import make_watch
 from uring.core.engine.interface import Engine
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import BadRequest, UringError
+from uring.request_handlers import replies
+from uring.request_handlers.values import dumps
+from uring.request_handlers.watch_events import event_texts, last_of_revisions
+from uring.request_handlers.websocket.subscriptions import make_watch
+from uring.request_handlers.websocket_messages import WatchArguments
 
 
 def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:

@@ -13,13 +13,6 @@ from twisted.web.server import NOT_DONE_YET
 
 from uring.api.rest.conditional_requests import HEADERS, Conditions, is_unchanged, parse_conditions
 from uring.api.rest.parameters import ReadParameters, parse_query, text_after
-from uring.api.schema import kv, replies
-from uring.api.schema.arguments import Arguments, Id, Revision, Value
-from uring.api.schema.conditions import failure, repeatable
-from uring.api.schema.decode import decode
-from uring.api.schema.kv import previous_value
-from uring.api.schema.replies import Response
-from uring.api.schema.values import dumps, key_name, key_to_json, text_or_base64
 from uring.core.engine.interface import Engine
 from uring.core.keyspace.commands import (
     DeleteRange,
@@ -34,6 +27,13 @@ from uring.core.keyspace.commands import (
 from uring.core.keyspace.limits import VALUE_BYTES_MAX
 from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest, NotFound, UringError
+from uring.request_handlers import kv, replies
+from uring.request_handlers.arguments import Arguments, Id, Revision, Value
+from uring.request_handlers.conditions import failure, repeatable
+from uring.request_handlers.decode import decode
+from uring.request_handlers.kv import previous_value
+from uring.request_handlers.replies import Response
+from uring.request_handlers.values import dumps, key_name, key_to_json, text_or_base64
 
 _log = Logger(namespace="uring.rest")
 

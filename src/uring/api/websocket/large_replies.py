@@ -12,8 +12,8 @@ from typing import Any
 from attrs import define, field
 from twisted.logger import Logger
 
-from uring.api.schema.replies import LargeReply
 from uring.api.websocket.fast_frames import fragment_head
+from uring.request_handlers.replies import LargeReply
 
 _log = Logger(namespace="uring.websocket")
 

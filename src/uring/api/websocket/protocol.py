@@ -11,14 +11,14 @@ from twisted.logger import Logger, LogPublisher
 from zope.interface import implementer
 
 from uring.api.authentication import Authenticator
-from uring.api.authorization import Guard
-from uring.api.client_limits import Limits
 from uring.api.http.connection import ABORT_SECONDS
-from uring.api.schema import replies
 from uring.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.api.websocket.large_replies import LargeReplies
-from uring.api.websocket.session import Session
 from uring.errors import BadRequest, UringError, error_class
+from uring.request_handlers import replies
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
 from uring.utils.reactor.fair_share import FairShare
 from uring.utils.reactor.sockets import write_now
 from uring.utils.reactor.websocket_protocol import ExtensibleProtocol

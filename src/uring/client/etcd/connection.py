@@ -9,15 +9,15 @@ from typing import Any
 import msgspec
 
 import uring
-from uring.api.client_limits import Limits
-from uring.api.schema import websocket_messages
-from uring.api.schema.values import dumps
-from uring.api.websocket.session import Session
-from uring.api.websocket.write_order import CommandOrder
 from uring.client.etcd.engine import EngineHost
 from uring.client.transport.json_text import encode
 from uring.client.transport.multiplexer import Multiplexer
 from uring.etcd_engine.reactor_adapter import await_in
+from uring.request_handlers import websocket_messages
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.values import dumps
+from uring.request_handlers.websocket.session import Session
+from uring.request_handlers.websocket.write_order import CommandOrder
 from uring.utils.runtime.base import Cancellable, Condition
 
 UNGATHERED_MAX = 2

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from uring.api.authorization import Guard
-from uring.api.client_limits import Limits
-from uring.api.token_guards import TokenGuards
 from uring.client.configuration import Configuration
 from uring.client.transport.requests import authorization
 from uring.client.witness.launcher import WatchedLease, Witness
@@ -19,6 +16,9 @@ from uring.etcd_engine.idempotency import KEEP_SECONDS
 from uring.etcd_engine.keepers import TTL_MS, Keepers
 from uring.etcd_engine.reactor_adapter import await_in, runtime_in
 from uring.etcd_engine.translation import Translation
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.token_guards import TokenGuards
 from uring.utils.runtime.base import Runtime, Task
 
 

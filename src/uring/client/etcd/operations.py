@@ -5,8 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 import uring
-from uring.api.client_limits import Limits
-from uring.api.schema import (
+from uring.client.etcd.engine import RunningEngine
+from uring.client.transport import json_text
+from uring.client.transport.requests import Answer
+from uring.client.transport.rest_operations import Operation
+from uring.core.engine.interface import Engine
+from uring.errors import Unavailable, UringError
+from uring.request_handlers import (
     lock_holders,
     members,
     node_status,
@@ -17,19 +22,14 @@ from uring.api.schema import (
     ring_transfers,
     tokens,
 )
-from uring.api.schema.arguments import Outcome, ReadingTask, Task
-from uring.api.schema.assignments import GetAllAssignments
-from uring.api.schema.decode import convert, decode
-from uring.api.schema.schedules import GetSchedules
-from uring.api.schema.timer_counts import GetAllTimers, GetTimers
-from uring.api.schema.values import dumps
-from uring.api.websocket.session import run_commands
-from uring.client.etcd.engine import RunningEngine
-from uring.client.transport import json_text
-from uring.client.transport.requests import Answer
-from uring.client.transport.rest_operations import Operation
-from uring.core.engine.interface import Engine
-from uring.errors import Unavailable, UringError
+from uring.request_handlers.arguments import Outcome, ReadingTask, Task
+from uring.request_handlers.assignments import GetAllAssignments
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.decode import convert, decode
+from uring.request_handlers.schedules import GetSchedules
+from uring.request_handlers.timer_counts import GetAllTimers, GetTimers
+from uring.request_handlers.values import dumps
+from uring.request_handlers.websocket.session import run_commands
 
 
 def _by_name(*tasks: type[Task]) -> dict[str, type[Task]]:

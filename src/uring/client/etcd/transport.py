@@ -7,7 +7,6 @@ from copy import copy
 from functools import partial
 from typing import Any
 
-from uring.api.client_limits import Limits
 from uring.client.configuration import Configuration
 from uring.client.etcd.connection import Conversation, DirectConnection
 from uring.client.etcd.engine import EngineHost
@@ -22,6 +21,7 @@ from uring.errors import TooLarge, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress, parse
 from uring.etcd_engine.engine import WithoutMembers
 from uring.etcd_engine.reactor_adapter import await_in
+from uring.request_handlers.client_limits import Limits
 from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.tls_contexts import authorities
 

@@ -52,7 +52,7 @@ def needed(request: Command | Query) -> Permission:
         return Permission("read" if only_reads(request) else "write", ranges)
     if isinstance(request, Compact | RaiseCounters):
         return ADMIN
-    # The keys of a lease are checked when they are known: see uring.api.authorization.
+    # The keys of a lease are checked when they are known: see uring.request_handlers.authorization.
     return READ if isinstance(request, GetLease | GetLeases) else Permission("write")
 
 

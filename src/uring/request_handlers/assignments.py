@@ -1,0 +1,67 @@
+"""The tasks that count the items of each set, and find the owner of one item."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes import partitions
+from uring.core.recipes.assignments import PREFIX, Failure, Keys, Record, placement
+from uring.errors import NotFound
+from uring.request_handlers.arguments import Outcome, ReadingTask
+from uring.request_handlers.named_sets import prefix_range, set_names
+from uring.request_handlers.partitions import GetPartitions
+
+
+class GetAllAssignments(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        views = []
+        for name in await set_names(engine, PREFIX, is_stale):
+            with suppress(NotFound):  # programs may keep other keys there
+                views.append(await _view(engine, name, is_stale))
+        return 200, views, None
+
+
+class GetAssignments(ReadingTask, frozen=True):
+    name: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, await _view(engine, self.name, is_stale), None
+
+
+class GetAssignment(ReadingTask, frozen=True):
+    name: str
+    item: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        keys = Keys(self.name)
+        wanted = keys.item(self.item), keys.error(self.item)
+        ranges = (Range(CLIENT + key.encode()) for key in wanted)
+        stored, errors = await read(engine, *ranges, stale=is_stale)
+        if not stored.items:
+            raise NotFound(f"the set {self.name!r} has no item {self.item!r}")
+        record = Record.decode(stored.items[0].value)
+        failure = Failure.decode(errors.items[0].value) if errors.items else None
+        workers: Any = None
+        with suppress(NotFound):
+            _, workers, _ = await GetPartitions(keys.partitions).run(engine, is_stale)
+        view = {
+            "name": self.item,
+            "data": record and record.data,
+            "error": failure and failure.error,
+        }
+        return 200, view | placement(workers, self.item), None
+
+
+async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+    keys = Keys(name)
+    prefixes = keys.items, keys.errors, partitions.Keys(keys.partitions).workers
+    counts = (prefix_range(each, count_only=True) for each in prefixes)
+    items, errors, workers = await read(engine, *counts, stale=is_stale)
+    if not items.count:
+        raise NotFound(f"the set {name!r} has no items")
+    return {"name": name, "items": items.count, "failing": errors.count, "workers": workers.count}

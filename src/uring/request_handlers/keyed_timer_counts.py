@@ -1,0 +1,195 @@
+"""Counts the waiting timers that have a concurrency key, and finds the largest backlogs.
+
+The work is bounded, however many timers and keys there are.  Whole periods of the index by time
+and the backlogs of single keys are counted ranges, which a node updates incrementally.  Entries are
+read only at the start of that index, and in the periods that a count divides.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from attrs import define, field, frozen
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
+from uring.core.recipes.timer_limits import PublishedLimits
+from uring.core.recipes.timers import Keys, WorkerInfo
+from uring.request_handlers.named_sets import prefix_range
+from uring.utils.batching import batched
+
+FEW_KEYS = 100
+"""More keys are decoded in a thread."""
+PAGE_ENTRIES = 500
+PAGES_MAX = 10
+SLOTS_MAX = 10_000
+RUNNING_KEYS_MAX = 1000
+"""For how many keys with runs the backlog is counted."""
+CANDIDATES_MAX = 50
+"""For how many further keys it is."""
+RANGES_PER_READ = 100
+"""etcd reads at most 128 together."""
+
+
+async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLimits:
+    paused, workers, full, slots = await read(
+        engine,
+        Range(CLIENT + keys.paused.encode()),
+        prefix_range(keys.worker),
+        prefix_range(keys.full, keys_only=True),
+        prefix_range(keys.keyed.slot, limit=SLOTS_MAX, keys_only=True),
+        stale=is_stale,
+    )
+    infos = {_text(item): WorkerInfo.decode(item.value) for item in workers.items}
+    work = partial(
+        PublishedLimits.of,
+        keys,
+        infos,
+        map(_text, full.items),
+        map(_text, slots.items),
+        bool(paused.items),
+    )
+    return await compute(engine, work, len(slots.items) > FEW_KEYS)
+
+
+@frozen
+class KeyedCounts:
+    waiting: int = 0
+    next: int | None = None
+    limited: int = 0
+    late: int = 0
+    late_since: int | None = None
+    examples: Sequence[tuple[int, str]] = ()
+    """The times and the names of late timers."""
+    backlogs: Sequence[dict[str, Any]] = ()
+
+
+@define
+class _Scan:
+    positions: list[Position] = field(factory=list)
+    skipped: list[Position] = field(factory=list)
+    """After each of these, the key's further timers in that period were not read."""
+    is_complete: bool = False
+
+
+@frozen
+class KeyedCounter:
+    _engine: Engine
+    _index: KeyedIndex
+    _limits: PublishedLimits
+    _is_stale: bool
+
+    async def count(self, now: int, late_before: int) -> KeyedCounts:
+        index = self._index
+        limits = self._limits
+        first, everything = await self._read(
+            prefix_range(index.by_time, limit=1, keys_only=True),
+            prefix_range(index.by_time, count_only=True),
+        )
+        if not first.items:
+            return KeyedCounts()
+        last_period = max([now, *(each.time for each in self._parse(first))])
+        oldest = await self._scan(index.by_time, index.period_of(last_period + PERIOD_MS))
+        if not oldest.positions:
+            return KeyedCounts()
+        backlogs = await self._count_by_key(self._candidates(oldest, now), now + 1)
+        saturated = [key for key in backlogs if key in limits.saturated]
+        late = 0
+        if limits.limits_all_keys:
+            limited = await self._count_before(now + 1)
+        else:
+            limited = sum(backlogs[key] for key in saturated)
+            # In this order, a timer that starts between the two counts is not taken for a late one.
+            excused = await self._count_by_key(saturated, late_before)
+            late = await self._count_before(late_before) - sum(excused.values())
+        examples = sorted(
+            (each.time, each.name)
+            for each in oldest.positions
+            if each.time < late_before and not limits.hold_back(each.concurrency_key)
+        )
+        late_since = examples[0][0] if examples else None
+        if late > 0 and not examples and not oldest.is_complete:
+            reached = oldest.positions[-1].time
+            late_since = min(reached - reached % PERIOD_MS, late_before - 1)
+        return KeyedCounts(
+            waiting=everything.count,
+            next=min(each.time for each in oldest.positions),
+            limited=limited,
+            late=0 if late_since is None else max(late, len(examples)),
+            late_since=late_since,
+            examples=examples,
+            backlogs=limits.largest(backlogs),
+        )
+
+    def _candidates(self, oldest: _Scan, now: int) -> list[str]:
+        """Return the keys that are saturated, or are likely to have the largest backlogs."""
+        limits = self._limits
+        running = sorted(limits.running, key=lambda key: key not in limits.saturated)
+        seen = Counter(each.concurrency_key for each in oldest.positions if each.time <= now)
+        candidates = running[:RUNNING_KEYS_MAX]
+        candidates += (key for key, _ in seen.most_common(CANDIDATES_MAX))
+        candidates += (each.concurrency_key for each in oldest.skipped)
+        return list(dict.fromkeys(candidates))
+
+    async def _count_by_key(self, keys: Sequence[str], before: int) -> dict[str, int]:
+        index = self._index
+        counts = await self._count((index.due_of(it), index.due_before(it, before)) for it in keys)
+        return dict(zip(keys, counts, strict=True))
+
+    async def _count_before(self, time: int) -> int:
+        index = self._index
+        period = index.period_of(time)
+        divided = await self._scan(period, index.period_of(time + PERIOD_MS))
+        ranges = [(index.by_time, period)]
+        for each in divided.skipped:
+            if each.time < time:
+                end = index.entry_keys(Position(each.concurrency_key, time, ""))[1]
+                ranges.append((index.entry_keys(each)[1] + "\0", end))
+        return sum(each.time < time for each in divided.positions) + sum(await self._count(ranges))
+
+    async def _scan(self, start: str, end: str) -> _Scan:
+        """Read entries by time.  Each page starts with another key or period than the last one."""
+        scan = _Scan()
+        for _ in range(PAGES_MAX):
+            (page,) = await self._read(_between(start, end, limit=PAGE_ENTRIES, keys_only=True))
+            is_large = len(page.items) > FEW_KEYS
+            positions = await compute(self._engine, partial(self._parse, page), is_large)
+            scan.positions += positions
+            if not (page.more and positions):
+                scan.is_complete = True
+                break
+            scan.skipped.append(positions[-1])
+            start = self._index.group_end(positions[-1])
+        return scan
+
+    def _parse(self, page: RangeResult) -> list[Position]:
+        positions = []
+        for item in page.items:
+            with suppress(ValueError):  # somebody has stored something else
+                positions.append(self._index.parse_entry(item.key.decode()))
+        return positions
+
+    async def _count(self, ranges: Iterable[tuple[str, str]]) -> list[int]:
+        counts: list[int] = []
+        for batch in batched(list(ranges), RANGES_PER_READ):
+            results = await self._read(*(_between(*each, count_only=True) for each in batch))
+            counts += (each.count for each in results)
+        return counts
+
+    async def _read(self, *ranges: Range) -> Sequence[RangeResult]:
+        return await read(self._engine, *ranges, stale=self._is_stale)
+
+
+def _between(start: str, end: str, **options: Any) -> Range:
+    return Range(CLIENT + start.encode(), CLIENT + end.encode(), **options)
+
+
+def _text(item: KeyValue) -> str:
+    return item.key.decode(errors="replace")

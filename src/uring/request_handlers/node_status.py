@@ -1,0 +1,43 @@
+"""The tasks that show one node's view of the cluster: its members, events and findings."""
+
+from __future__ import annotations
+
+from uring.core.engine.interface import Engine
+from uring.request_handlers.arguments import Outcome, Revision, Task
+
+
+class GetCluster(Task, frozen=True):
+    async def run(self, engine: Engine) -> Outcome:
+        return 200, engine.cluster(), None
+
+
+class GetTimeline(Task, frozen=True):
+    last: Revision = 86_400
+    """Seconds."""
+
+    async def run(self, engine: Engine) -> Outcome:
+        return 200, engine.history(self.last), None
+
+
+class GetWarnings(GetTimeline, frozen=True):
+    async def run(self, engine: Engine) -> Outcome:
+        return 200, engine.warnings(self.last), None
+
+
+class GetFindings(Task, frozen=True):
+    is_secure: bool = False
+    """Whether the client uses TLS, which the commands in the advice then do as well."""
+
+    async def run(self, engine: Engine) -> Outcome:
+        # Imported when needed, to save memory.
+        from uring.core.diagnosis.cluster_view import SECURE
+        from uring.core.diagnosis.diagnose import diagnose_from_node
+
+        scheme = SECURE if self.is_secure else ""
+        found = diagnose_from_node(engine.status(), engine.cluster(), scheme)
+        return 200, {"healthy": not found, "findings": [each.json() for each in found]}, None
+
+
+class ProbeDisk(Task, frozen=True):
+    async def run(self, engine: Engine) -> Outcome:
+        return 200, await engine.probe_disk(), None

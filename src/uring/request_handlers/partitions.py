@@ -1,0 +1,93 @@
+"""The tasks of partitions: their state, and the actions of operators."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+from typing import Annotated, Any, Literal, TypeAlias
+
+from msgspec import Meta
+
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Range, Txn
+from uring.core.keyspace.keys import after
+from uring.core.partitions import model, operator_actions, views
+from uring.core.partitions.model import PREFIX, Partitions, load, partitions_range
+from uring.core.recipes.partitions import COUNT_MAX
+from uring.errors import Conflict, NotFound
+from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
+
+ATTEMPTS = 10
+"""How often an action is tried if its keys change meanwhile."""
+
+Numbers: TypeAlias = Annotated[list[int], Meta(min_length=1, max_length=COUNT_MAX)]
+
+
+class GetAllPartitions(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (keys,) = await read(engine, Range(PREFIX, after(PREFIX)), stale=is_stale)
+        view = partial(views.view_all, keys.items, time.time(), await _old_keeper(engine))
+        return 200, await engine.compute(view), None
+
+
+class GetPartitions(ReadingTask, frozen=True):
+    name: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        return 200, await _view(engine, await _load(engine, self.name, is_stale)), None
+
+
+class Steer(ChangingTask, frozen=True):
+    """Commit an action, and return the partitions as they are then."""
+
+    name: str
+    action: Literal["drain", "undrain", "pause", "resume", "end-wait"]
+    worker: str = ""
+    partitions: Numbers = []
+
+    def txn(self, found: Partitions) -> Txn:
+        match self.action:
+            case "drain":
+                return operator_actions.drain(found, self.worker)
+            case "undrain":
+                return operator_actions.undrain(found, self.worker, time.time())
+            case "pause":
+                return operator_actions.pause(found, self.partitions)
+            case "resume":
+                return operator_actions.resume(found, self.partitions, time.time())
+            case "end-wait":
+                return operator_actions.end_wait(found, self.worker)
+
+    async def run(self, engine: Engine) -> Outcome:
+        keys = partitions_range(self.name)
+        # Without this, a token that may only read would succeed if nothing has to change.
+        engine.require(Permission("write", ((keys.key, keys.end),)))
+        for _ in range(ATTEMPTS):
+            found = await _load(engine, self.name)
+            txn = self.txn(found)
+            if txn.then:
+                (result,) = await write(engine, txn)
+                if not result.succeeded:
+                    continue
+                found = await _load(engine, self.name)
+            return 200, await _view(engine, found), None
+        raise Conflict(f"the partitions {self.name!r} keep changing; try again")
+
+
+async def _load(engine: Engine, name: str, is_stale: bool = False) -> Partitions:
+    (keys,) = await read(engine, partitions_range(name), stale=is_stale)
+    found = await engine.compute(lambda: load(name, keys.items))
+    if not found.count:
+        raise NotFound(f"there are no partitions {name!r}; the first worker creates them")
+    return found
+
+
+async def _view(engine: Engine, found: Partitions) -> dict[str, Any]:
+    return await engine.compute(partial(views.view, found, time.time(), await _old_keeper(engine)))
+
+
+async def _old_keeper(engine: Engine) -> str | None:
+    (keys,) = await read(engine, Range(model.KEEPER_KEY), stale=True)
+    return model.old_keeper(keys.items[0].value) if keys.items else None

@@ -1,0 +1,66 @@
+"""The checks of /readyz, which decide whether a node is ready to serve clients."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, TypeAlias
+
+from uring.core.engine.interface import Engine
+from uring.request_handlers.arguments import Outcome, Task
+
+DISK_FREE_BYTES_MIN = 64 * 2**20
+"""With less space, the node is about to stop."""
+BEHIND_MAX = 10_000
+"""The number of committed entries that may wait to be applied."""
+
+TOLERATED = ("disk", "alarms")
+"""Checks that do not make a node unready: with a nearly full disk, it still serves reads and
+deletes, and the disks of all nodes may fill up at the same time.  The same holds for etcd."""
+
+Checks: TypeAlias = Mapping[str, tuple[bool, str]]
+"""For each check whether it succeeded, and details."""
+
+
+def ready(status: dict[str, Any], disk_free: float) -> Checks:
+    """Return the checks of /readyz: whether the node serves clients."""
+    behind = status["commit_index"] - status["applied_index"]
+    is_member, unavailable = status["role"] != "NonMember", status["unavailable"]
+    is_full = 0 <= disk_free < DISK_FREE_BYTES_MIN or "space" in status["fault_codes"]
+    is_faulty = any(code not in ("space", "alarm") for code in status["fault_codes"])
+    # Clients without a token can see here whether this is the right cluster.
+    member = f"node {status['id']} of cluster {status['cluster']}" if is_member else unavailable
+    faults = f"{', '.join(status['fault_codes'])}: {'; '.join(status['faults'])}"
+    left = [f"{int(disk_free)} bytes left"] if disk_free >= 0 else []
+    space = "; ".join([*left, *status["faults"]])
+    checks = {
+        "member": (is_member, member),
+        "leader": (status["leader"] is not None, "" if status["leader"] else "none known"),
+        "caught-up": (unavailable is None, (is_member and unavailable) or ""),
+        "applied": (behind <= BEHIND_MAX, f"{behind} behind" if behind > BEHIND_MAX else ""),
+        "faults": (not is_faulty, faults if is_faulty else ""),
+        "disk": (not is_full, space if is_full else ""),
+    }
+    if status.get("engine"):
+        alarm = dict(zip(status["fault_codes"], status["faults"], strict=True)).get("alarm", "")
+        checks["alarms"] = (not alarm, alarm)
+    return checks
+
+
+def report(checks: Checks, verbose: bool) -> tuple[int, str]:
+    """Return the status, and a line for each failed check, or for each one if ``verbose``."""
+    is_ready = all(is_ok or name in TOLERATED for name, (is_ok, _) in checks.items())
+    lines = []
+    for name, (is_ok, detail) in checks.items():
+        if verbose or not (is_ok or is_ready):
+            result = f"[+]{name} ok" if is_ok else f"[-]{name} failed"
+            lines.append(f"{result}: {detail}" if detail else result)
+    lines.append("ok\n" if is_ready else "not ready\n")
+    return 200 if is_ready else 503, "\n".join(lines)
+
+
+class GetChecks(Task, frozen=True):
+    verbose: bool = False
+
+    async def run(self, engine: Engine) -> Outcome:
+        checks = ready(engine.status(), engine.gauges()["disk_free_bytes"])
+        return *report(checks, self.verbose), None

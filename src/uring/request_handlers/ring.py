@@ -1,0 +1,221 @@
+"""The commands of the ring: their arguments, and their outcomes."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal, TypeAlias
+
+from msgspec import Meta
+
+from uring.core.auth.permissions import ADMIN, Permission
+from uring.core.engine.interface import Engine
+from uring.core.ring import plans, views
+from uring.core.ring.model import NODES_MAX, SIZE_MAX, STORED_SIZE_MAX, Ring, ring_range
+from uring.core.ring.plans import NAME_BYTES_MAX, REPLICAS_MAX, WEIGHT_MAX, RingChange
+from uring.core.ring.rings import DEFAULT, Rings
+from uring.errors import Conflict
+from uring.request_handlers.arguments import (
+    Arguments,
+    ChangingTask,
+    LeaseId,
+    Outcome,
+    ReadingTask,
+    Revision,
+    Ttl,
+)
+from uring.request_handlers.kv import KeepAlive
+
+NodeName: TypeAlias = Annotated[str, Meta(min_length=1, max_length=NAME_BYTES_MAX)]
+Zone: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
+Weight: TypeAlias = Annotated[int, Meta(ge=1, le=WEIGHT_MAX)]
+Vnode: TypeAlias = Annotated[int, Meta(ge=0, le=STORED_SIZE_MAX - 1)]
+Nodes: TypeAlias = Annotated[list[NodeName], Meta(max_length=NODES_MAX)]
+Format: TypeAlias = Literal["vnodes", "ranges"]
+CHANGE = Permission("write", ((ring_range(DEFAULT).key, b""),))
+
+
+def _changeable(engine: Engine, permission: Permission = CHANGE) -> Rings:
+    """Return the rings if the client may change them, even if nothing will have to be changed."""
+    engine.require(permission)
+    return Rings(engine)
+
+
+async def _ring(rings: Rings) -> Outcome:
+    return 200, await rings.compute(await rings.read(), views.vnodes), None
+
+
+class View(ReadingTask, frozen=True):
+    """Arguments of a request that only reads the ring."""
+
+    def view(self, ring: Ring) -> Any:
+        raise NotImplementedError
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        rings = Rings(engine)
+        found = await rings.compute(await rings.read(stale=is_stale), self.view)
+        return (404 if found is None else 200), found, None
+
+
+class GetSize(View, frozen=True):
+    def view(self, ring: Ring) -> int | None:
+        return ring.definition.size or None
+
+
+class SetSize(ChangingTask, frozen=True):
+    size: Annotated[int, Meta(ge=1, le=SIZE_MAX)]
+    strategy: Literal["continuous", "minimal"] = "minimal"
+    replicas: Annotated[int, Meta(ge=1, le=REPLICAS_MAX)] = 1
+    hold: bool | None = None
+    """Whether vnodes wait for a worker that has ended; None: do not change this."""
+
+    async def run(self, engine: Engine) -> Outcome:
+        rings = _changeable(engine)
+        size = await rings.create(self.size, self.strategy, self.replicas, self.hold)
+        if size == self.size:
+            return 200, size, None
+        error = Conflict("the ring already has another size, which cannot be changed")
+        return error.status, size, error
+
+
+class GetNodes(View, frozen=True):
+    """Read ``count`` nodes in the order of adding, from position ``start`` on."""
+
+    format: Format = "vnodes"
+    start: Annotated[int, Meta(ge=0, le=NODES_MAX)] = 0
+    count: Annotated[int, Meta(ge=1, le=NODES_MAX)] = NODES_MAX
+
+    def view(self, ring: Ring) -> Any:
+        return views.nodes(ring, self.format, self.start, self.count)
+
+
+class AddNode(ChangingTask, frozen=True):
+    node: NodeName
+    weight: Weight = 1
+    zone: Zone = ""
+
+    async def run(self, engine: Engine) -> Outcome:
+        rings = _changeable(engine)
+        await rings.add(plans.NewNode(self.node, self.weight, self.zone))
+        return await _ring(rings)
+
+
+class RemoveNode(ChangingTask, frozen=True):
+    node: NodeName
+
+    async def run(self, engine: Engine) -> Outcome:
+        rings = _changeable(engine)
+        await rings.remove(self.node)
+        return await _ring(rings)
+
+
+class NewNode(Arguments, frozen=True):
+    name: NodeName
+    weight: Weight = 1
+    zone: Zone = ""
+
+
+class Change(Arguments, frozen=True):
+    """Several changes of the ring at once."""
+
+    add: Annotated[list[NodeName | NewNode], Meta(max_length=NODES_MAX)] = []
+    remove: Nodes = []
+    weights: Annotated[dict[NodeName, Weight], Meta(max_length=NODES_MAX)] = {}
+    zones: Annotated[dict[NodeName, Zone], Meta(max_length=NODES_MAX)] = {}
+
+    def change(self) -> RingChange:
+        new = [NewNode(each) if isinstance(each, str) else each for each in self.add]
+        add = tuple(plans.NewNode(each.name, each.weight, each.zone) for each in new)
+        return RingChange(add, tuple(self.remove), self.weights, self.zones)
+
+
+class Plan(Change, View, frozen=True):
+    """Return the moves that a change would cause, without changing anything."""
+
+    format: Format = "vnodes"
+
+    def view(self, ring: Ring) -> dict[str, Any]:
+        return views.plan(plans.plan(ring, self.change()), self.format)
+
+
+class PlannedChange(Change, frozen=True, kw_only=True):
+    """The field ``plan`` of the reply to Plan."""
+
+    revision: Revision
+    digest: Annotated[str, Meta(max_length=64)]
+
+
+class Commit(ChangingTask, frozen=True):
+    plan: PlannedChange
+
+    async def run(self, engine: Engine) -> Outcome:
+        rings = _changeable(engine)
+        await rings.commit(self.plan.revision, self.plan.digest, self.plan.change())
+        return await _ring(rings)
+
+
+class GetVnode(View, frozen=True):
+    vnode: Vnode
+
+    def view(self, ring: Ring) -> dict[str, Any]:
+        return views.vnode(ring, self.vnode)
+
+
+class GetHandoffs(View, frozen=True):
+    """Read unfinished hand-offs from vnode ``start`` on; ``source`` selects those of one node."""
+
+    source: Zone = ""
+    start: Annotated[int, Meta(ge=0, le=STORED_SIZE_MAX)] = 0
+    count: Annotated[int, Meta(ge=1, le=1000)] = 100
+
+    def view(self, ring: Ring) -> dict[str, Any]:
+        return views.handoffs(ring, self.source, self.start, self.count)
+
+
+class Abandon(ChangingTask, frozen=True):
+    """Give up a node that will not come back."""
+
+    node: NodeName
+
+    async def run(self, engine: Engine) -> Outcome:
+        return 200, {"vnodes": await _changeable(engine, ADMIN).abandon(self.node)}, None
+
+
+class Join(ChangingTask, frozen=True):
+    """Take part in hand-offs as a node."""
+
+    node: NodeName
+    instance: Annotated[str, Meta(min_length=1, max_length=64)]
+    address: Annotated[str, Meta(min_length=1, max_length=300)]
+    ttl: Ttl = 10.0
+    weight: Weight = 1
+    zone: Zone = ""
+    add: bool = True
+    """Whether to add the node if the ring does not have it."""
+
+    async def run(self, engine: Engine) -> Outcome:
+        node = plans.NewNode(self.node, self.weight, self.zone, is_worker=True)
+        ttl_ms = round(self.ttl * 1000)
+        rings = _changeable(engine)
+        lease = await rings.join(node, self.instance, self.address, ttl_ms, self.add)
+        return 200, {"lease": lease.id, "ttl": lease.ttl_ms / 1000}, None
+
+
+class Renew(KeepAlive, frozen=True):
+    """Renew the lease of a node."""
+
+
+class FinishHandoff(ChangingTask, frozen=True):
+    """Make the assigned node the owner of a vnode, because it has received the data."""
+
+    vnode: Vnode
+    lease: LeaseId
+    joined: Revision
+
+    async def run(self, engine: Engine) -> Outcome:
+        ring = await _changeable(engine).finish(self.vnode, self.lease, self.joined)
+        return 200, views.vnode(ring, self.vnode), None
+
+
+COMMANDS: tuple[type[Any], ...] = (
+    *(GetSize, SetSize, GetNodes, AddNode, RemoveNode, Plan, Commit),
+    *(GetVnode, GetHandoffs, Abandon, Join, Renew, FinishHandoff),
+)

@@ -1,0 +1,121 @@
+"""The commands for hand-offs with transfers (:mod:`uring.core.ring.transfers`).
+
+Those with the name of a command in :mod:`uring.request_handlers.ring` extend it.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, TypeAlias
+
+from msgspec import UNSET, Meta, UnsetType
+from msgspec.structs import asdict
+
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.ring import transfers
+from uring.core.ring.rings import Rings
+from uring.errors import BadRequest
+from uring.request_handlers import ring
+from uring.request_handlers.arguments import ChangingTask, LeaseId, Outcome, Revision
+
+Count: TypeAlias = Annotated[int, Meta(ge=1, le=transfers.LIMIT_MAX)]
+
+
+def _show_transfer(handoff: dict[str, Any], found: transfers.Transfers) -> None:
+    """Show the transfer of a vnode, also if it can no longer be finished but only cancelled.
+
+    The transfers must have been read before the ring.  Otherwise, a hand-off that is finished in
+    between would look as if it had been cancelled.
+    """
+    began, transfer = found.by_vnode.get(handoff["vnode"], (0, None))
+    if transfer is not None and transfer.source == handoff["owner"]:
+        handoff.setdefault("address", "")
+        handoff.update(state="transferring", began=began)
+
+
+class GetVnode(ring.GetVnode, frozen=True):
+    """Read the owner of a vnode, and the node that it is assigned to."""
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        found = await transfers.read_transfers(Rings(engine), is_stale)
+        status, vnode, error = await super().run(engine, is_stale)
+        _show_transfer(vnode, found)
+        return status, vnode, error
+
+
+class GetHandoffs(ring.GetHandoffs, frozen=True):
+    """Read the workers, the unfinished hand-offs, and the limits of transfers."""
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        found = await transfers.read_transfers(Rings(engine), is_stale)
+        status, page, error = await super().run(engine, is_stale)
+        for handoff in page["handoffs"]:
+            _show_transfer(handoff, found)
+        return status, {**page, "limits": asdict(found.limits)}, error
+
+
+class Join(ring.Join, frozen=True):
+    """Take part in hand-offs as a node."""
+
+    async def run(self, engine: Engine) -> Outcome:
+        status, lease, error = await super().run(engine)
+        return status, {**lease, "revision": (await Rings(engine).read()).revision}, error
+
+
+class Limit(ChangingTask, frozen=True):
+    """Set how many transfers there may be at a time."""
+
+    per_node: Count
+    in_all: Count
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(ADMIN)
+        limits = transfers.Limits(self.per_node, self.in_all)
+        await transfers.set_limits(Rings(engine), limits)
+        return 200, asdict(limits), None
+
+
+class BeginHandoff(ChangingTask, frozen=True):
+    """Begin to transfer a vnode to the node that it is assigned to."""
+
+    vnode: ring.Vnode
+    lease: LeaseId
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(ring.CHANGE)
+        await transfers.begin(Rings(engine), self.vnode, self.lease)
+        return await GetVnode(self.vnode).run(engine)
+
+
+class CancelHandoff(ChangingTask, frozen=True):
+    """End a transfer without a change of the owner."""
+
+    vnode: ring.Vnode
+    lease: LeaseId
+    began: Revision
+
+    async def run(self, engine: Engine) -> Outcome:
+        engine.require(ring.CHANGE)
+        await transfers.cancel(Rings(engine), self.vnode, self.lease, self.began)
+        return await GetVnode(self.vnode).run(engine)
+
+
+class FinishHandoff(ChangingTask, frozen=True):
+    """Make the assigned node the owner.  After BeginHandoff, ``began`` replaces ``joined``."""
+
+    vnode: ring.Vnode
+    lease: LeaseId
+    joined: Revision | UnsetType = UNSET
+    began: Revision | UnsetType = UNSET
+
+    async def run(self, engine: Engine) -> Outcome:
+        if self.joined is not UNSET:
+            return await ring.FinishHandoff(self.vnode, self.lease, self.joined).run(engine)
+        if self.began is UNSET:
+            raise BadRequest("FinishHandoff needs the field joined of the unfinished handoff")
+        engine.require(ring.CHANGE)
+        await transfers.finish(Rings(engine), self.vnode, self.lease, self.began)
+        return await GetVnode(self.vnode).run(engine)
+
+
+COMMANDS = (GetVnode, GetHandoffs, Join, Limit, BeginHandoff, CancelHandoff, FinishHandoff)

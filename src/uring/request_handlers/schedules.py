@@ -1,0 +1,72 @@
+"""The tasks of schedules: their state and history, and the actions of operators."""
+
+from __future__ import annotations
+
+import time
+from typing import Literal
+
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read, update
+from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.schedules.history import history_keys
+from uring.core.recipes.schedules.keys import LIVE, STATE
+from uring.core.recipes.schedules.state import State, encode
+from uring.core.recipes.schedules.views import view_all, view_history
+from uring.errors import NotFound
+from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
+
+_PREFIX = CLIENT + LIVE.encode()
+
+
+class GetSchedules(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        (keys,) = await read(engine, Range(_PREFIX, after(_PREFIX)), stale=is_stale)
+        pairs, now = ((item.key, item.value) for item in keys.items), time.time()
+        return 200, await compute(engine, lambda: view_all(pairs, now), bool(keys.items)), None
+
+
+class GetHistory(ReadingTask, frozen=True):
+    name: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        keys = (
+            Range(CLIENT + key.encode()) for key in (STATE + self.name, *history_keys(self.name))
+        )
+        state, *slots = await read(engine, *keys, stale=is_stale)
+        values = [each.items[0].value if each.items else None for each in slots]
+        return 200, view_history(_state(self.name, state), values), None
+
+
+class SteerSchedule(ChangingTask, frozen=True):
+    name: str
+    action: Literal["pause", "resume", "trigger"]
+
+    def change(self, state: State, now: int) -> State:
+        match self.action:
+            case "pause":
+                return state.pause()
+            case "resume":
+                return state.resume(now)
+            case "trigger":
+                return state.trigger(now)
+
+    async def run(self, engine: Engine) -> Outcome:
+        key = CLIENT + (STATE + self.name).encode()
+        engine.require(Permission("write", ((key, b""),)))
+
+        def txn(found: RangeResult) -> Txn:
+            state = self.change(_state(self.name, found), int(time.time() * 1000))
+            unchanged = Compare(key, "mod", "=", found.items[0].mod_revision)
+            return Txn((unchanged,), (Put(key, encode(state).encode()),))
+
+        await update(engine, Range(key), txn)
+        return 200, {"name": self.name}, None
+
+
+def _state(name: str, found: RangeResult) -> State:
+    if not found.items:
+        raise NotFound(f"there is no schedule {name!r}; the first process that runs it creates it")
+    return State.decode(found.items[0].value)

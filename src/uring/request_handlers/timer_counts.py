@@ -1,0 +1,225 @@
+"""The tasks that count the timers of each set, and name those with problems.
+
+The counts come from the indexes of a set, so that the timers and their data are not read.  The
+node updates its last count of a range from the history (keyspace/paging.py) if the range has the
+same start, so no counted range may start at the current time.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.recipes.timer_history import History
+from uring.core.recipes.timer_status import is_late
+from uring.core.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Pause, Record, WorkerInfo
+from uring.errors import NotFound
+from uring.request_handlers.arguments import Outcome, ReadingTask
+from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
+from uring.request_handlers.named_sets import prefix_range, set_names
+from uring.request_handlers.timer_sets import similar_set
+
+EXAMINED_MAX = 10_000
+"""The number of failures and of claims that are read for each set.  Further ones are counted."""
+EXAMPLES_MAX = 5
+UNNAMED_WORKER = "an unknown process"
+
+
+class GetAllTimers(ReadingTask, frozen=True):
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        views = []
+        for name in await set_names(engine, PREFIX, is_stale):
+            with suppress(NotFound):  # programs may keep other keys there
+                views.append(await _view(engine, name, is_stale))
+        return 200, views, None
+
+
+class GetTimers(ReadingTask, frozen=True):
+    name: str
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        try:
+            return 200, await _view(engine, self.name, is_stale), None
+        except NotFound as error:
+            raise NotFound(f"{error}{await similar_set(engine, self.name, is_stale)}") from None
+
+
+async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+    """Raises NotFound if the set has no timers, no workers, no history and no pause."""
+    keys, now = Keys(name), int(time.time() * 1000)
+    late_before = now - OVERDUE_SECONDS * 1000
+    limits = await read_limits(engine, keys, is_stale)
+    keyed = await KeyedCounter(engine, keys.keyed, limits, is_stale).count(now, late_before)
+    behind_end = keys.due_before(now + 1 if limits.limits_unkeyed else late_before)
+    due = prefix_range(keys.due, count_only=True)
+    past, histories, first, behind, indexed, workers, runs, failed, all_failed = await read(
+        engine,
+        prefix_range(keys.history, limit=1),
+        prefix_range(keys.expiry, count_only=True),
+        prefix_range(keys.due, limit=EXAMPLES_MAX, keys_only=True),
+        replace(due, end=CLIENT + behind_end.encode()),
+        due,
+        prefix_range(keys.worker),
+        prefix_range(keys.run, limit=EXAMINED_MAX, count_all=True),
+        prefix_range(keys.failed, limit=EXAMINED_MAX),
+        prefix_range(keys.failed, count_only=True),
+        stale=is_stale,
+    )
+    is_large = len(runs.items) + len(failed.items) > FEW_KEYS
+    running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
+    problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
+    retrying, given_up = await compute(engine, partial(_prospects, failed), is_large)
+    unkeyed = list(_due_times(keys, first))
+    next_times = [start for start, _ in (*unkeyed, *interrupted)]
+    next_times += [] if keyed.next is None else [keyed.next]
+    is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
+    if not (next_times or running or any(problems.values()) or is_used or limits.is_paused):
+        raise NotFound(f"there are no timers {name!r}, and no workers for them")
+    problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
+    stranded = [] if limits.is_paused else interrupted
+    limited = behind.count if limits.limits_unkeyed else 0
+    unlimited = stranded if limits.limits_unkeyed else [*unkeyed, *stranded]
+    late = [(start, timer) for start, timer in unlimited if is_late(start, now)]
+    late = sorted([*late, *keyed.examples[:EXAMPLES_MAX]])
+    problems["late"] = {timer: f"due {(now - start) // 1000} s ago" for start, timer in late}
+    late_since = min(
+        late[0][0] if late else now, now if keyed.late_since is None else keyed.late_since
+    )
+    late_interrupted = sum(is_late(start, now) for start, _ in stranded)
+    held_back = limited + keyed.limited
+    return {
+        "name": name,
+        "workers": workers.count,
+        "waiting": indexed.count + keyed.waiting + len(interrupted),
+        "next": min(next_times) / 1000 if next_times else None,
+        "late": behind.count - limited + keyed.late + late_interrupted,
+        "overdue": (now - late_since) // 1000,
+        "limited": 0 if limits.is_paused else held_back,
+        "paused": limits.is_paused,
+        "pause": await _pause(engine, keys, workers, is_stale) if limits.is_paused else None,
+        "held": held_back + len(interrupted) if limits.is_paused else 0,
+        "unserved": 0 if limits.runs_keyed else keyed.late,
+        "backlogs": keyed.backlogs,
+        "running": runs.count - len(interrupted),
+        "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
+        "failed": all_failed.count - harmless,
+        "retrying": retrying,
+        "given_up": given_up,
+        "crashing": len(problems["crashing"]),
+        "hanging": len(problems["hanging"]),
+        "histories": histories.count,
+        "clocks_ahead": _clocks_ahead(workers),
+        "examples": {
+            kind: [{"timer": timer, "detail": found[timer]} for timer in [*found][:EXAMPLES_MAX]]
+            for kind, found in problems.items()
+        },
+    }
+
+
+def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
+    decoded = (WorkerInfo.decode(item.value) for item in workers.items)
+    return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
+
+
+def ignoring_pause(workers: RangeResult) -> list[str]:
+    """Return the processes of the workers whose release knows no pause."""
+    decoded = (WorkerInfo.decode(item.value) for item in workers.items if item.lease)
+    ignoring = (each for each in decoded if not (each and each.obeys_pause))
+    return sorted({each.process if each else UNNAMED_WORKER for each in ignoring})
+
+
+async def _pause(
+    engine: Engine, keys: Keys, workers: RangeResult, is_stale: bool
+) -> dict[str, Any]:
+    (found,) = await read(engine, Range(CLIENT + keys.paused.encode()), stale=is_stale)
+    pause = Pause.decode(found.items[0].value) if found.items else None
+    return {
+        "since": pause and pause.since / 1000,
+        "by": pause and pause.by,
+        "ignored_by": ignoring_pause(workers),
+    }
+
+
+def _name(item: KeyValue, prefix: str) -> str:
+    return item.key.decode(errors="replace").removeprefix(prefix)
+
+
+def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
+    for item in index.items:
+        with suppress(ValueError):  # somebody has stored something else
+            yield keys.parse_due(item.key.decode())
+
+
+def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
+    """Return whether a claim's worker is alive, given the create revisions of the workers' keys."""
+    # After a copy to another cluster, a newer worker can have the same lease ID.
+    return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
+
+
+def _claims(
+    keys: Keys, runs: RangeResult, workers: RangeResult
+) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
+    """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
+    since = {item.key: item.create_revision for item in workers.items}
+    running, interrupted = [], []
+    for item in runs.items:
+        if (claim := ClaimInfo.decode(item.value)) is None:
+            continue
+        if is_held(keys, item, claim, since):
+            running.append((claim, _name(item, keys.run)))
+        else:
+            interrupted.append((claim.started, _name(item, keys.run)))
+    return sorted(running, key=lambda each: each[0].started), interrupted
+
+
+def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
+    """Return the details by problem and timer, and the number of keys that are no problem."""
+    problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
+    for item in failed.items:
+        failure, name = Failure.decode(item.value), _name(item, keys.failed)
+        if failure is None:
+            continue
+        if failure.error.startswith(TIMED_OUT):
+            problems["hanging"][name] = failure.error
+        elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
+            problems["crashing"][name] = f"its process has died {failure.crashes} times in a row"
+        elif failure.error != INTERRUPTED:  # one interruption is normal when a worker is lost
+            problems["failed"][name] = failure.error
+    return problems, len(failed.items) - sum(map(len, problems.values()))
+
+
+def _prospects(failed: RangeResult) -> tuple[int, int]:
+    """Count the timers whose failed run gets another attempt, and those that are given up."""
+    failures = [each for each in map(Failure.of, failed.items) if each]
+    retrying = sum(not (each.failed or each.moved_on) for each in failures)
+    return retrying, sum(each.failed for each in failures)
+
+
+async def _blocking(
+    engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
+) -> dict[str, str]:
+    """Return the details of the recurring timers whose runs make their next ones late."""
+    blocking = {}
+    for claim, name in running:
+        if not is_late(claim.started, now):
+            break
+        (found,) = await read(engine, Range(CLIENT + (keys.timer + name).encode()), stale=is_stale)
+        record = Record.decode(found.items[0].value) if found.items else None
+        if record is None or not record.is_recurring:
+            continue
+        with suppress(ValueError):  # this machine does not know its zone
+            if is_late(record.timetable.after(claim.started), now):
+                seconds = (now - claim.started) // 1000
+                blocking[name] = f"it has been running for {seconds} s in {claim.process}"
+    return blocking

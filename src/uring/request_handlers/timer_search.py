@@ -1,0 +1,232 @@
+"""Pages of the timers of a set, by name and state.
+
+A request examines a limited number of keys.  So a page can have fewer timers than were asked for,
+even none, and still have a cursor.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Annotated, Literal, TypeAlias
+
+from attrs import frozen
+from msgspec import Meta
+from msgspec.structs import replace
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import compute, read
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.limits import KEY_BYTES_MAX
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.keyed_timers import PERIOD_MS
+from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.recipes.timer_history import History
+from uring.core.recipes.timer_limits import PublishedLimits
+from uring.core.recipes.timer_status import GIVEN_UP
+from uring.core.recipes.timers import NAME_BYTES_MAX, Keys
+from uring.request_handlers.arguments import PAGE_BYTES, Arguments, Outcome, ReadingTask
+from uring.request_handlers.keyed_timer_counts import FEW_KEYS, read_limits
+from uring.request_handlers.named_sets import prefix_range
+from uring.request_handlers.timer_reads import final_state, read_timers, summary
+from uring.request_handlers.timer_sets import set_warning
+
+PAGE_TIMERS_MAX = 200
+SCANNED_MAX = 5000
+"""The number of keys that one request reads from an index."""
+
+NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
+Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
+"""The last examined key without the prefix of its index, in hexadecimal."""
+StateFilter: TypeAlias = Literal[
+    "all",
+    "waiting",
+    "late",
+    "limited",
+    "running",
+    "failed",
+    "succeeded",
+    "cancelled",
+    "paused",
+    "retrying",
+    "given_up",
+]
+
+_FINISHED = ("succeeded", "cancelled")
+_HELD_BACK = ("limited", "paused")
+_BEHIND = ("late", *_HELD_BACK)
+_STATES = {
+    "waiting": ("waiting", "retrying", "late", "limited"),
+    "late": ("late",),
+    "limited": ("limited",),
+    "succeeded": ("succeeded",),
+    "cancelled": ("cancelled",),
+}
+"""The states that a filter accepts, unless it accepts everything in its index."""
+_STATUSES = {"paused": "paused", "retrying": "retrying", "given_up": GIVEN_UP}
+"""The filters that accept one status."""
+
+
+class Search(Arguments, frozen=True):
+    prefix: NamePart = ""
+    contains: NamePart = ""
+    state: StateFilter = "all"
+    cursor: Cursor = ""
+    limit: Annotated[int, Meta(ge=1, le=PAGE_TIMERS_MAX)] = 50
+
+
+class ListTimers(ReadingTask, frozen=True):
+    name: str
+    search: Search
+
+    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
+        keys, now = Keys(self.name), int(time.time() * 1000)
+        limits = await read_limits(engine, keys, is_stale)
+        names, cursor = await find_names(engine, keys, self.search, limits, is_stale)
+        stored = await read_timers(engine, keys, names, is_stale)
+        views = filter(None, (summary(each, limits, now) for each in stored))
+        states = _STATES.get(self.search.state)
+        timers = [each for each in views if states is None or each["state"] in states]
+        if status := _STATUSES.get(self.search.state):
+            timers = [each for each in timers if each["status"] == status]
+        warning = {} if names else await set_warning(engine, self.name, is_stale)
+        return 200, {"timers": timers, "cursor": cursor, **warning}, None
+
+
+async def find_names(
+    engine: Engine,
+    keys: Keys,
+    search: Search,
+    limits: PublishedLimits | None = None,
+    is_stale: bool = False,
+) -> tuple[list[str], str | None]:
+    """Return the names of the next timers that may match, and the cursor after them.
+
+    A search for late or limited timers needs the ``limits``.
+    """
+    scan = _Scan(keys, search, limits, int(time.time() * 1000))
+    ranges = {index: each for index in scan.indexes if (each := scan.range(index)).key < each.end}
+    results = await read(engine, *ranges.values(), stale=is_stale) if ranges else ()
+    pages = dict(zip(ranges, results, strict=True))
+    is_large = sum(len(each.items) for each in results) > FEW_KEYS
+    return await compute(engine, lambda: scan.select(pages), is_large)
+
+
+@frozen
+class _Scan:
+    """Finds names in the indexes that suit a search.
+
+    One cursor serves both indexes by time, because the keys of both begin with a time.
+    """
+
+    keys: Keys
+    search: Search
+    limits: PublishedLimits | None
+    now: int
+
+    @property
+    def indexes(self) -> list[str]:
+        keys = self.keys
+        return {
+            "all": [keys.timer, keys.history],
+            "waiting": [keys.timer] if self.search.prefix else [keys.due, keys.keyed.by_time],
+            "late": self._indexes_behind,
+            "limited": self._indexes_behind,
+            "paused": self._indexes_behind,
+            "running": [keys.run],
+            "retrying": [keys.failed],
+            "given_up": [keys.failed],
+            "failed": [keys.failed],
+            "succeeded": [keys.history],
+            "cancelled": [keys.history],
+        }[self.search.state]
+
+    @property
+    def _indexes_behind(self) -> list[str]:
+        """The indexes that can have late timers, or limited ones if the search is for those."""
+        limits = self.limits
+        if limits is None or limits.is_paused != (self.search.state == "paused"):
+            return []
+        if self.search.state in _HELD_BACK:
+            has_keyed = limits.limits_all_keys or bool(limits.saturated)
+        else:
+            has_keyed = not limits.limits_all_keys
+        indexes = {self.keys.due: self._suits(None), self.keys.keyed.by_time: has_keyed}
+        return [index for index, is_needed in indexes.items() if is_needed]
+
+    def _suits(self, concurrency_key: str | None) -> bool:
+        """Return whether a due timer with this key can be in the wanted state."""
+        if self.limits is None or self.search.state not in _BEHIND:
+            return True
+        return self.limits.hold_back(concurrency_key) == (self.search.state in _HELD_BACK)
+
+    @property
+    def _before(self) -> int:
+        """The time from which timers are not late, or not limited if the search is for those."""
+        return (
+            self.now + 1 if self.search.state in _HELD_BACK else self.now - OVERDUE_SECONDS * 1000
+        )
+
+    def range(self, index: str) -> Range:
+        search = self.search
+        keyed = self.keys.keyed
+        is_keyed = index == keyed.by_time
+        by_time = is_keyed or index == self.keys.due
+        query = prefix_range(index if by_time else index + search.prefix)
+        if search.cursor:
+            start = CLIENT + index.encode() + bytes.fromhex(search.cursor) + b"\0"
+            query = replace(query, key=max(query.key, start))
+        if search.state in _BEHIND:
+            before = self._before
+            end = keyed.period_of(before + PERIOD_MS) if is_keyed else self.keys.due_before(before)
+            query = replace(query, end=CLIENT + end.encode())
+        if search.state in _FINISHED:
+            return replace(query, limit=SCANNED_MAX, size=PAGE_BYTES)
+        skips_keys = (
+            search.contains or (by_time and search.prefix) or (is_keyed and search.state in _BEHIND)
+        )
+        return replace(query, limit=SCANNED_MAX if skips_keys else search.limit, keys_only=True)
+
+    def select(self, pages: dict[str, RangeResult]) -> tuple[list[str], str | None]:
+        # Beyond the end of one index's page, that index may have names that were not read.
+        ends = (_position(index, it.items[-1]) for index, it in pages.items() if it.more)
+        end = min(ends, default=None)
+        matches = sorted({each for index, it in pages.items() for each in self._matches(index, it)})
+        matches = [each for each in matches if end is None or each[0] <= end]
+        if len(matches) > self.search.limit:
+            del matches[self.search.limit :]
+            end = matches[-1][0]
+        names = dict.fromkeys(name for _, name in matches)  # a due time can be out of date
+        return list(names), None if end is None else end.hex()
+
+    def _matches(self, index: str, page: RangeResult) -> Iterator[tuple[bytes, str]]:
+        search = self.search
+        for item in page.items:
+            with suppress(ValueError):  # somebody has stored something else
+                if (name := self._name(index, item.key.decode())) is None:
+                    continue
+                if name.startswith(search.prefix) and search.contains in name and self._ended(item):
+                    yield _position(index, item), name
+
+    def _name(self, index: str, key: str) -> str | None:
+        """Return the timer's name, or None if the key shows that it is in another state."""
+        if index == self.keys.due:
+            return self.keys.parse_due(key)[1]
+        if index != self.keys.keyed.by_time:
+            return key.removeprefix(index)
+        position = self.keys.keyed.parse_entry(key)
+        if self.search.state in _BEHIND and position.time >= self._before:
+            return None
+        return position.name if self._suits(position.concurrency_key) else None
+
+    def _ended(self, history: KeyValue) -> bool:
+        """Return whether a history ends in the wanted way, if the search is for one."""
+        state = self.search.state
+        return state not in _FINISHED or state == final_state(
+            (History.of(history) or History()).events
+        )
+
+
+def _position(index: str, item: KeyValue) -> bytes:
+    return item.key[len(index.encode()) :]

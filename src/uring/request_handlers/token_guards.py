@@ -1,0 +1,119 @@
+"""Authenticates tokens, and keeps the :class:`Guard` that enforces each token's permissions."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from attrs import define, field
+from twisted.logger import Logger
+
+from uring.core.auth.tokens import Token
+from uring.core.engine.interface import Engine
+from uring.errors import TooManyFailures, Unauthorized, Unavailable
+from uring.request_handlers.authorization import WHO, Guard
+from uring.request_handlers.client_limits import Limits
+
+ADDRESSES_MAX = 4096
+"""The number of addresses whose failures are counted; the oldest is removed first."""
+
+_log = Logger(namespace="uring.tokens")
+
+
+@define(eq=False)
+class Failures:
+    """Counts wrong tokens by address.
+
+    The limit does not lock out valid tokens from the same address.  Secrets are too long to be
+    guessed; the limit only reduces the load and the log.
+    """
+
+    limits: Limits
+    clock: Any
+    _counts: dict[str, tuple[int, float]] = field(factory=dict, init=False)
+    """The number of failures, and the time of the first one."""
+
+    def add(self, address: str) -> Unauthorized | TooManyFailures:
+        now = self.clock.seconds()
+        limit, seconds = self.limits.token_failures, self.limits.token_failure_seconds
+        count, since = self._counts.pop(address, (0, now))
+        if now - since >= seconds:
+            count, since = 0, now
+        self._counts[address] = (count + 1, since)
+        if len(self._counts) > ADDRESSES_MAX:
+            del self._counts[next(iter(self._counts))]
+        if count < limit:
+            return Unauthorized("the token is wrong or was removed")
+        if count == limit:
+            _log.warn("many invalid tokens are coming from {address!r}", address=address)
+        return TooManyFailures(
+            "too many wrong tokens came from this address; wait before you try again",
+            max(1, round(since + seconds - now)),
+        )
+
+
+@define(eq=False)
+class TokenGuards:
+    engine: Engine
+    limits: Limits
+    clock: Any
+    anonymous: Guard = field(init=False)
+    """For clients without a token.  Allows everything until the first token is created."""
+    _failures: Failures = field(init=False)
+    _by_token: dict[Token, Guard] = field(factory=dict, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.anonymous = Guard(self.engine)
+        self._failures = Failures(self.limits, self.clock)
+        self.engine.access.on_change.append(self._tokens_changed)
+
+    def for_certificate(self, name: str | None) -> Guard:
+        """Return the guard for a client that sent no token, given the name in its certificate."""
+        token = self.engine.access.find_certificate(name)
+        return self.anonymous if token is None else self.for_token(token)
+
+    def for_header(self, authorization: str | None, address: str) -> Guard:
+        """Return the guard for an Authorization header; raises like :meth:`authenticate`."""
+        if authorization is None or not self.engine.access.required:
+            return self.anonymous
+        scheme, _, text = authorization.strip().partition(" ")
+        if scheme.lower() != "bearer":
+            raise Unauthorized(f"the Authorization header has no bearer token: {WHO}")
+        return self.authenticate(text.strip(), address)
+
+    def authenticate(self, text: str, address: str) -> Guard:
+        """Return the guard for a token.  Raises Unauthorized, TooManyFailures, Unavailable.
+
+        As long as no token exists, any text is accepted.
+        """
+        access = self.engine.access
+        token = access.find(text)
+        if token is None and not self.engine.is_current():
+            raise Unavailable(
+                "this node cannot check tokens now: it may not know the newest ones; try again, or "
+                "ask another node"
+            )
+        if not access.required:
+            return self.anonymous
+        if token is None:
+            raise self._failures.add(address)
+        return self.for_token(token)
+
+    def for_token(self, token: Token) -> Guard:
+        guard = self._by_token.get(token)
+        if guard is None:
+            guard = self._by_token[token] = Guard(self.engine, token)
+        return guard
+
+    def _tokens_changed(self) -> None:
+        """Close the watches and backups of removed tokens.
+
+        This happens before they get any change that was applied together with the removal.  The
+        last messages to the clients are written later, where an error cannot harm the node.
+        """
+        for guard in (self.anonymous, *self._by_token.values()):
+            why = guard.check_token()
+            if why is not None:
+                guard.end_streams(why, partial(self.clock.callLater, 0))
+        knows = self.engine.access.knows
+        self._by_token = {token: each for token, each in self._by_token.items() if knows(token)}

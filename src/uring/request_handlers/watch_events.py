@@ -1,0 +1,139 @@
+"""Events and snapshots of watches as JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from uring.core.keyspace import keys
+from uring.core.keyspace.changes import Change, Event
+from uring.core.keyspace.commands import CAS, Put, Range
+from uring.core.keyspace.records import CLIENT, value_start
+from uring.core.keyspace.state import Readable
+from uring.core.ring import views
+from uring.core.ring.events import events as ring_events
+from uring.core.ring.model import load, ring_range
+from uring.core.ring.rings import DEFAULT
+from uring.core.watch import Notification
+from uring.core.watch.subscription import Pieces
+from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
+from uring.request_handlers.kv import found, previous_value
+from uring.request_handlers.values import dumps, key_to_json, text_or_base64
+
+CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "uring": b""}
+"""The beginning of the names of the keys that each channel is about.  The events of the channel
+"uring" happen to one node only."""
+VNODES_MAX = 16_384
+"""Vnodes in one piece of a snapshot of the ring."""
+
+
+def event_texts(channel: str, notification: Notification) -> Sequence[bytes]:
+    """Return the JSON of each event, which is encoded once for all clients."""
+    if not notification.texts:
+        notification.texts = list(map(dumps, _events(channel, notification)))
+    return notification.texts
+
+
+def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
+    events = notification.events
+    if channel == "kv":
+        events = [_key_event(event) for event in events]
+    elif channel == "mring":
+        events = list(ring_events(events))
+    return [{"channel": channel, "revision": notification.revision, "msg": it} for it in events]
+
+
+def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
+    """Return the last notification of each revision.
+
+    A client that resumes after a revision must have all of its events.
+    """
+    if batch[-1].has_more:
+        return {}
+    return {each.revision: each for each in batch if each.is_kept}
+
+
+def message_tails(
+    channel: str, prefix: str | None, batch: Sequence[Notification]
+) -> Sequence[bytes]:
+    """Return a WebSocket's messages about ``batch``, from the first field after the rid on."""
+    key, encoded = (channel, prefix, len(batch)), batch[0].encoded
+    tails: list[bytes] | None = encoded.get(key)
+    if tails is None:
+        tails = []
+        for notification, is_last in _with_ends(batch):
+            texts = event_texts(channel, notification)
+            tails += [
+                b'%b,"more":true}}' % text[1:-1] for text in (texts[:-1] if is_last else texts)
+            ]
+            if texts and is_last:
+                tails.append(texts[-1][1:] + b"}")
+        encoded[key] = tails
+    return tails
+
+
+def event_messages(channel: str, batch: Sequence[Notification]) -> Iterator[dict[str, Any]]:
+    """Yield the same fields as :func:`message_tails`, not encoded."""
+    for notification, is_last in _with_ends(batch):
+        events = _events(channel, notification)
+        for event in events:
+            yield event if is_last and event is events[-1] else {**event, "more": True}
+
+
+def _with_ends(batch: Sequence[Notification]) -> Iterator[tuple[Notification, bool]]:
+    """Yield each notification, and whether it ends its revision."""
+    last = last_of_revisions(batch)
+    return ((each, not each.is_kept or last.get(each.revision) is each) for each in batch)
+
+
+def _key_event(event: Event) -> dict[str, Any]:
+    if isinstance(event, Change):
+        key = text_or_base64(event.name[1:])
+        old = text_or_base64(event.old[value_start(event.old) :]) if event.old else None
+        if not event.new:
+            return {"Delete": {"scope": 0, "key": key, "old": old}}
+        kind = "Cas" if event.label == CAS else "Put"
+        value = text_or_base64(event.new[value_start(event.new) :])
+        return {kind: {"scope": 0, "key": key, "new": value, "old": old}}
+    txn, check = event.txn, event.txn.compares[0].operand
+    (new,) = (op.value for op in (*txn.then, *txn.otherwise) if isinstance(op, Put))
+    return {
+        "CasConflict": {
+            "scope": 0,
+            "key": text_or_base64(event.name[1:]),
+            "new": text_or_base64(new or b""),
+            "old": previous_value(found(event.result.results[0])),
+            "check": text_or_base64(check) if isinstance(check, bytes) else None,
+        }
+    }
+
+
+# -- snapshots -------------------------------------------------------------------------------------
+
+
+def read_keys(prefix: bytes, view: Readable) -> Pieces:
+    """Yield all keys with ``prefix``."""
+    start, more = prefix, True
+    while more:
+        page = keys.read(view, Range(start, keys.after(prefix), PAGE_MAX, PAGE_BYTES), 0)
+        start, more = (page.items[-1].name + b"\0" if page.items else start), page.more
+        yield [key_to_json(item) for item in page.items], not more
+
+
+def read_ring(prefix: bytes, view: Readable) -> Pieces:
+    """Yield the size of the ring, and its nodes; a node with many vnodes comes in several items."""
+    ring = load(DEFAULT, 0, keys.read(view, ring_range(DEFAULT), 0).items)
+    items: list[Any] = [{"size": ring.definition.size}] if ring.revision else []
+    count = 0
+    for node in views.vnodes(ring):
+        for part in _parts(node["vnodes"]):
+            if count + len(part) > VNODES_MAX:
+                yield items, False
+                items, count = [], 0
+            items.append({"id": node["id"], "vnodes": part})
+            count += len(part)
+    yield items, True
+
+
+def _parts(vnodes: list[int]) -> Iterator[list[int]]:
+    return (vnodes[start : start + VNODES_MAX] for start in range(0, len(vnodes) or 1, VNODES_MAX))

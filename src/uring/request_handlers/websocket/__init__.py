@@ -1,0 +1,4 @@
+"""Handles the messages of a WebSocket client, independent of the socket.
+
+Start with ``session.py``, which maps each message to its reply.
+"""

@@ -1,0 +1,201 @@
+"""A copy of the queue of a lock, which a watch keeps up to date.
+
+The clients that use a lock with the same permissions share one copy.  So a client that joins the
+queue needs no read, and a release wakes only the next client.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Iterable, Sequence
+from typing import Protocol
+
+from attrs import define, field
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.changes import Change
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import KeyValue
+from uring.core.recipes.locks import is_in_queue, key_range
+from uring.core.watch import Notification, Sink, Subscription, Watch
+from uring.errors import UringError
+from uring.request_handlers import replies
+
+FIRST_PAGE_KEYS = 100
+"""A node reads this many keys without a thread."""
+PAGE_KEYS = 1000
+UNUSED_SECONDS = 1.0
+"""The time for which a copy is kept after its last client has left."""
+
+_log = Logger(namespace="uring.websocket")
+
+
+class Listener(Protocol):
+    """The client of one key in the queue."""
+
+    def changed(self, revision: int) -> None:
+        """Its key, or the front of the queue, may have changed at ``revision``."""
+
+    def ended(self, error: UringError) -> None:
+        """The queue cannot be followed any longer."""
+
+
+def first_page(engine: Engine, folder: bytes) -> Range:
+    """Return the query for the first keys in ``folder`` that can belong to the queue."""
+    # The leases are needed, and etcd 3.7 leaves them out together with the values.
+    return Range(*key_range(folder[:-1]), FIRST_PAGE_KEYS, keys_only=not engine.is_remote)
+
+
+def follow(
+    engine: Engine, folder: bytes, key: bytes, listener: Listener, page: RangeResult | None
+) -> FollowedQueue:
+    """Return a copy of the queue in ``folder``, with ``listener`` as the client of ``key``.
+
+    ``page`` is the answer to :func:`first_page`, if the caller has it.  The caller must then call
+    :meth:`FollowedQueue.start`, and :meth:`FollowedQueue.remove` at the end.
+    """
+    if page is not None and [item.name for item in page.items] == [key]:
+        # A watch on etcd is expensive, and that on a holder's key begins only if it is held long.
+        queue = FollowedQueue(engine, folder, key, page)
+    elif folder in engine.followed_queues:
+        queue = engine.followed_queues[folder]
+    else:
+        queue = engine.followed_queues[folder] = FollowedQueue(engine, folder, folder, page)
+    queue.add(key, listener)
+    return queue
+
+
+@define(eq=False)
+class FollowedQueue(Sink):
+    _engine: Engine
+    _folder: bytes
+    _watched: bytes
+    """The folder, or the only key of a copy that is not shared."""
+    _page: RangeResult | None
+    revision: int = field(default=0, init=False)
+    """The copy has all changes up to this revision, and perhaps some later ones."""
+    tokens: dict[bytes, int] = field(factory=dict, init=False)
+    """The create revision of each key."""
+    _order: list[tuple[int, bytes]] = field(factory=list, init=False)
+    """The same, ascending."""
+    _listeners: dict[bytes, dict[Listener, None]] = field(factory=dict, init=False)
+    _subscription: Subscription | None = field(default=None, init=False)
+    _is_started: bool = field(default=False, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def ahead(self, token: int) -> int:
+        """Return the number of keys that are older than ``token``."""
+        return bisect_left(self._order, (token, b""))
+
+    def add(self, key: bytes, listener: Listener) -> None:
+        self._listeners.setdefault(key, {})[listener] = None
+
+    def remove(self, key: bytes, listener: Listener) -> None:
+        listeners = self._listeners[key]
+        del listeners[listener]
+        if not listeners:
+            del self._listeners[key]
+        if self._watched == key:
+            self._close()
+
+    def start(self) -> None:
+        """Read the queue, and then watch it, unless that has begun."""
+        if not self._is_started:
+            self._is_started = True
+            Deferred.fromCoroutine(self._follow())
+
+    async def _follow(self) -> None:
+        try:
+            await self._read()
+            self._tell(dict.fromkeys(self._listeners, self.revision))
+            if not self._is_closed:
+                watch = Watch(
+                    prefix=self._watched, start=self.revision + 1, progress=UNUSED_SECONDS
+                )
+                self._subscription = self._engine.watch(watch, self)
+        except UringError as error:
+            self.ended(error, None)
+        except Exception:
+            _log.failure("the queue of a lock cannot be followed")
+            self.ended(replies.INTERNAL, None)
+
+    async def _read(self) -> None:
+        """Read any state of the queue.  Its clients wait until the copy has their keys."""
+        page, self._page, query = self._page, None, first_page(self._engine, self._folder)
+        if page is None:
+            (page,) = await read(self._engine, query, stale=True)
+        revision = page.revision
+        while True:
+            for item in page.items:
+                self._put(item)
+            if not page.more:
+                break
+            query = replace(query, key=page.items[-1].name + b"\0", limit=PAGE_KEYS)
+            (page,) = await read(self._engine, query)
+        self.revision = revision
+
+    def _put(self, item: KeyValue) -> None:
+        """Add a key if it belongs to the lock."""
+        if is_in_queue(self._folder[:-1], item.name, item.lease):
+            self.tokens[item.name] = token = item.create_revision
+            insort(self._order, (token, item.name))
+
+    def _tell(self, revisions: dict[bytes, int]) -> None:
+        """Tell the clients of some keys at which revision something has changed for them."""
+        for name, revision in revisions.items():
+            for listener in list(self._listeners.get(name, ())):
+                listener.changed(revision)
+
+    def _front(self) -> Iterable[bytes]:
+        """Return the oldest key, and those that the same transaction has created."""
+        end = self.ahead(self._order[0][0] + 1) if self._order else 0
+        return [name for _, name in self._order[:end]]
+
+    def _close(self) -> None:
+        self._is_closed = True
+        if self._engine.followed_queues.get(self._folder) is self:
+            del self._engine.followed_queues[self._folder]
+        subscription, self._subscription = self._subscription, None
+        if subscription is not None:
+            subscription.close()
+
+    # -- the watch -------------------------------------------------------------------------------
+
+    @property
+    def full(self) -> bool:
+        """Always false, because each client gets at most three short messages."""
+        return False
+
+    def on_events(self, batch: Sequence[Notification]) -> bool:
+        changed = self._apply(batch)
+        if self._listeners:
+            self._tell(dict.fromkeys(self._front(), self.revision) | changed)
+        return bool(self._listeners)  # other keys in the folder must not keep an unused copy
+
+    def _apply(self, batch: Sequence[Notification]) -> dict[bytes, int]:
+        """Update the copy, and return the last revision of each key that has changed."""
+        changed: dict[bytes, int] = {}
+        for notification in batch:
+            for event in notification.events:
+                if type(event) is not Change:
+                    continue
+                name = event.name
+                self.revision = changed[name] = event.revision
+                if name in self.tokens:
+                    del self._order[bisect_left(self._order, (self.tokens.pop(name), name))]
+                if event.new:
+                    self._put(KeyValue(name, event.new))
+        return changed
+
+    def progress(self, revision: int) -> None:
+        if not self._listeners:
+            self._close()
+
+    def ended(self, error: UringError, resume: int | None) -> None:
+        self._close()
+        for listener in [each for group in self._listeners.values() for each in group]:
+            listener.ended(error)

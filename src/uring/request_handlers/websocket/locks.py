@@ -1,0 +1,182 @@
+"""The command Lock: the node joins the queue of a lock for a client, and waits on its behalf.
+
+The keys are those that clients create by hand (docs/reference/rest-recipes.md), so both kinds
+exclude each other.  The node keeps nothing that matters: a client can resume at any node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from attrs import define, field
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from uring.core.auth.permissions import Permission
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.keyspace.commands import (
+    Command,
+    Compare,
+    GetLease,
+    GrantUnused,
+    Put,
+    Range,
+    RangeResult,
+    Refused,
+    Txn,
+    TxnResult,
+)
+from uring.errors import BadRequest, UringError
+from uring.request_handlers import replies
+from uring.request_handlers.kv import value_bytes
+from uring.request_handlers.locks import Lock
+from uring.request_handlers.websocket.lock_queue_cache import FollowedQueue, first_page, follow
+from uring.request_handlers.websocket.write_order import CommandOrder
+
+_log = Logger(namespace="uring.websocket")
+
+
+@define(eq=False)
+class Contender:
+    """One client that waits for a lock, or holds it."""
+
+    _engine: Engine
+    _order: CommandOrder
+    _arguments: Lock
+    _encode: replies.Encode
+    _send: Callable[[bytes], None]
+    _send_now: Callable[[bytes], None]
+    """Sends a message that the client waits for."""
+    _on_reply: Callable[[], None]
+    """Is called once: when the command has its reply, or will get none."""
+    _on_end: Callable[[], None]
+    _key: bytes = field(init=False)
+    _folder: bytes = field(init=False)
+    _token: int = field(default=0, init=False)
+    _queue: FollowedQueue | None = field(default=None, init=False)
+    _has_replied: bool = field(default=False, init=False)
+    _is_waiting: bool = field(default=False, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        """Raises BadRequest."""
+        given = self._arguments
+        if given.token and (given.ttl is not None or given.value):
+            raise BadRequest("Lock with a token creates nothing; omit ttl and value")
+        self._key = given.key()
+        self._folder = self._key[: self._key.rindex(b"/") + 1]
+
+    def start(self) -> None:
+        Deferred.fromCoroutine(self._join())
+
+    def close(self) -> None:
+        """Send no more messages.  The key remains."""
+        self._is_closed = True
+        queue, self._queue = self._queue, None
+        if queue is not None:
+            queue.remove(self._key, self)
+            self._replied()
+
+    def resume(self) -> None:
+        """Do nothing, because nothing is held back for a slow client."""
+
+    # -- joining the queue -----------------------------------------------------------------------
+
+    async def _join(self) -> None:
+        try:
+            if self._arguments.token:
+                self._token, page = await self._find_key(), None
+            else:
+                self._token, page = await self._create_key()
+        except UringError as error:
+            self.ended(error)
+        except Exception:
+            _log.failure("a lock failed")
+            self.ended(replies.INTERNAL)
+        else:
+            if self._token and not self._is_closed:
+                self._queue = queue = follow(self._engine, self._folder, self._key, self, page)
+                self.changed(queue.revision)
+                queue.start()
+            else:
+                self._end(replies.reply(self._arguments.rid, 404, None, self._encode))
+
+    async def _find_key(self) -> int:
+        """Return the token of the command if the key still has it, otherwise 0."""
+        token = self._arguments.token
+        (found,) = await read(self._engine, Range(self._key, keys_only=True))
+        return token if found.items and found.items[0].create_revision == token else 0
+
+    async def _create_key(self) -> tuple[int, RangeResult | None]:
+        """Create the lease and the key in one log entry, unless an earlier attempt has.
+
+        Return the token, which is 0 if the lease has ended, and the first page of the queue if it
+        was read, too.
+        """
+        given, key, page = self._arguments, self._key, first_page(self._engine, self._folder)
+        # Without this permission, the lease or the key would be left behind.
+        self._engine.require(Permission("write", ((page.key, page.end),)))
+        put = Put(key, value_bytes(given.value), given.lease)
+        # In the log of the nodes, all of them would read the queue.  On etcd, this saves a request.
+        reads = (page,) if self._engine.is_remote else ()
+        txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
+        commands: list[Command] = [txn]
+        if given.ttl is not None:
+            commands.insert(0, GrantUnused(round(given.ttl * 1000), given.lease, given.stamp or 0))
+        answers: Deferred[Sequence[Any]] = Deferred()
+        self._order.submit(self._engine, commands, answers.callback)
+        *granted, result = await answers
+        if isinstance(result, TxnResult):
+            last: Any = result.results[-1]
+            if result.succeeded:
+                return result.revision, last if reads else None
+            return last.items[0].create_revision, None
+        if isinstance(result, Refused) and result.code == "conflict":
+            ((lease, _),) = await read(self._engine, GetLease(given.lease))
+            if not lease.alive:
+                if not granted or not isinstance(granted[0], Refused | UringError):
+                    return 0, None
+                result = granted[0]
+        raise replies.to_error(result)
+
+    # -- changes of the queue --------------------------------------------------------------------
+
+    def changed(self, revision: int) -> None:
+        queue, rid, token = self._queue, self._arguments.rid, self._token
+        if queue is None or queue.revision < token:
+            return
+        if queue.tokens.get(self._key) != token:
+            lost = self._message("Lost", revision=revision)
+            self._end(lost if self._has_replied else replies.reply(rid, 404, None, self._encode))
+        elif not self._has_replied:
+            ahead = queue.ahead(token)
+            self._is_waiting = ahead > 0
+            self._replied()
+            data = {"token": token, "revision": queue.revision, "ahead": ahead}
+            self._send_now(replies.reply(rid, 200, data, self._encode))
+        elif self._is_waiting and not queue.ahead(token):
+            self._is_waiting = False
+            self._send_now(self._message("Acquired", revision=queue.revision))
+
+    def ended(self, error: UringError) -> None:
+        if self._has_replied:
+            self._end(self._message("Ended", code=error.status, error=replies.problem(error)))
+        else:
+            self._end(replies.refusal(self._arguments.rid, error, self._encode))
+
+    def _replied(self) -> None:
+        if not self._has_replied:
+            self._has_replied = True
+            self._on_reply()
+
+    def _message(self, name: str, **fields: Any) -> Any:
+        return self._encode({name: {"rid": self._arguments.rid, **fields}})
+
+    def _end(self, message: bytes) -> None:
+        self._replied()
+        if not self._is_closed:
+            self.close()
+            self._on_end()
+            self._send(message)

@@ -1,0 +1,377 @@
+"""The conversation with one client of the WebSocket, without the socket: text in, replies out."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import starmap
+from typing import Any, TypeAlias
+
+from attrs import define, field
+from msgspec import Raw
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from uring.core.auth.permissions import Permission
+from uring.core.engine.callbacks import Done
+from uring.core.engine.interface import Engine
+from uring.core.keyspace.commands import Refused
+from uring.errors import BadRequest, UringError
+from uring.request_handlers import kv, replies, websocket_messages
+from uring.request_handlers.arguments import ChangingTask, Consistency, Read, Task, Write
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.conditions import call_of
+from uring.request_handlers.decode import decode_list
+from uring.request_handlers.idempotent_tasks import run_once
+from uring.request_handlers.locks import Lock, Unlock
+from uring.request_handlers.values import dumps
+from uring.request_handlers.websocket import fast_commands
+from uring.request_handlers.websocket.locks import Contender
+from uring.request_handlers.websocket.read_backpressure import PacedReads
+from uring.request_handlers.websocket.subscriptions import Send, Subscriptions
+from uring.request_handlers.websocket.write_order import CommandOrder
+from uring.request_handlers.websocket_messages import Commands
+
+SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
+Slot: TypeAlias = tuple[replies.BatchReply, int]
+"""The place of a command's reply in the reply to a list."""
+
+READS_MAX = 16
+"""Reads that are answered together: their values are in memory at the same time."""
+WRITES_MAX = 64
+"""The same for writes, whose results have the old values.  A transaction is answered alone."""
+
+_KV = websocket_messages.PROTOCOLS["KV"]
+_log = Logger(namespace="uring.websocket")
+
+
+def _no_tokens(text: str) -> Guard:
+    raise BadRequest("Auth is not possible here")
+
+
+@define(eq=False)
+class Session:
+    """Decodes commands, passes them to the engine, and sends their replies."""
+
+    engine: Engine
+    limits: Limits
+    version: str
+    send: Send
+    set_busy: Callable[[bool], None]
+    """Is called with True when too many commands wait for replies, and later with False."""
+    send_all: SendAll | None = field(default=None, kw_only=True)
+    """Sends several replies at once."""
+    send_now: SendAll | None = field(default=None, kw_only=True)
+    """Sends replies without waiting for more, because no other command is in flight."""
+    send_large: Callable[[Sequence[replies.LargeReply]], None] | None = field(
+        default=None, kw_only=True
+    )
+    """Sends replies over several turns of the reactor."""
+    has_large: Callable[[], bool] = field(default=lambda: False, kw_only=True)
+    """Tells whether such replies wait."""
+    full: Callable[[], bool] = field(default=lambda: False, kw_only=True)
+    """Tells whether the client reads too slowly; see :meth:`resume`."""
+    hang_up: Callable[[str], None] = field(default=lambda reason: None, kw_only=True)
+    """Closes the connection for a reason."""
+    authenticate: Callable[[str], Guard] = field(default=_no_tokens, kw_only=True)
+    """Returns the engine for a token.  Raises UringError."""
+    is_multiplexed: bool = field(default=False, kw_only=True)
+    """Whether the client has chosen the subprotocol: KV is selected, and reads are paced."""
+    order: CommandOrder = field(factory=CommandOrder, kw_only=True)
+    encode: replies.Encode = field(default=dumps, kw_only=True)
+    """Makes the messages of keys, leases, locks and watches."""
+    subscriptions: Subscriptions = field(init=False)
+    in_flight: int = field(default=0, init=False)
+    """Commands that wait for their replies."""
+    _commands: Commands = field(default=websocket_messages.CONTROL, init=False)
+    """The commands of the selected protocol."""
+    _queued: list[tuple[Write | Read, Any, Any]] = field(factory=list, init=False)
+    """Arguments of the same type, their requests and, in a list, their slots."""
+    _reads: PacedReads = field(init=False)
+    _is_busy: bool = field(default=False, init=False)
+    _closed: bool = field(default=False, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self.subscriptions = Subscriptions(
+            self.engine, self.limits, self.send, self.full, self.hang_up, self.encode
+        )
+        self._reads = PacedReads(lambda: self.full() or self.has_large())
+        if self.is_multiplexed:
+            self._commands = _KV
+
+    def received(self, *texts: bytes) -> None:
+        self.engine.measures.messages += len(texts)
+        if self._commands is _KV and not self._closed and self._run_fast(texts):
+            return
+        for text in texts:
+            if self._closed:
+                break
+            if text.lstrip().startswith(b"["):
+                self._run_list(text)
+            else:
+                self._run(text, self._commands)
+        self._submit()
+
+    def received_binary(self) -> None:
+        error = BadRequest("send JSON in text messages, not in binary messages")
+        self.send(replies.refusal(None, error))
+
+    def resume(self) -> None:
+        """Send what was held back, because the client reads again."""
+        self.subscriptions.resume()
+        self._reads.resume()
+
+    def close(self) -> None:
+        """End the subscriptions; commands that were received are still carried out."""
+        self._closed = True
+        self.subscriptions.close()
+        self._reads.close()
+
+    # -- commands --------------------------------------------------------------------------------
+
+    def run_list(self, texts: Sequence[Raw], commands: Commands, batch: replies.BatchReply) -> None:
+        """Run each of some commands by itself; ``batch`` gets their replies."""
+        self._submit()
+        for position, text in enumerate(texts):
+            self._run(text, commands, (batch, position))
+        self._submit()
+
+    def _run_list(self, text: bytes) -> None:
+        try:
+            texts = decode_list(text, self.limits.batch_commands)
+        except UringError as error:
+            self.send(replies.refusal(None, error))
+        else:
+            batch = replies.BatchReply(len(texts), self.limits.batch_answer_bytes, self.send)
+            self.run_list(texts, self._commands, batch)
+
+    def _run(self, text: bytes | Raw, commands: Commands, slot: Slot | None = None) -> None:
+        """Run one command, which has a ``slot`` if it is in a list."""
+        try:
+            self._carry_out(websocket_messages.decode_message(text, commands), slot)
+        except Exception as problem:
+            self._refuse(websocket_messages.find_rid(text), problem, slot)
+
+    def _carry_out(self, arguments: Any, slot: Slot | None = None) -> None:
+        if isinstance(arguments, (Write, Read)):
+            self._queue(arguments, slot)
+            return
+        rid: Any = getattr(arguments, "rid", None)
+        reply = self._send_one if slot is None else partial(slot[0].put, slot[1])
+        self._submit()  # commands are carried out in their order
+        if isinstance(arguments, websocket_messages.As):
+            self._run(arguments.cmd, websocket_messages.check_as(arguments), slot)
+        elif isinstance(arguments, Unlock):
+            self._unlock(arguments, reply)
+        elif isinstance(arguments, Task):
+            self._run_task(arguments, reply)
+        elif isinstance(arguments, websocket_messages.Version):
+            (self.send if slot is None else reply)(replies.reply(rid, 200, self.version))
+        elif slot is not None:
+            raise BadRequest("this command cannot be in a list; send it alone")
+        else:
+            self._control(arguments, rid)
+
+    def _refuse(self, rid: int | None, problem: Exception, slot: Slot | None = None) -> None:
+        error = problem if isinstance(problem, UringError) else replies.INTERNAL
+        if error is replies.INTERNAL:
+            _log.failure("a message failed")
+        self._submit()
+        reply = self.send if slot is None else partial(slot[0].put, slot[1])
+        reply(replies.refusal(rid, error, self.encode))
+
+    def _control(self, arguments: Any, rid: int) -> None:
+        """Run a command that changes the state of the connection."""
+        if isinstance(arguments, Lock):
+            self._lock(arguments)
+        elif isinstance(arguments, websocket_messages.Watch):
+            self.subscriptions.watch(arguments)
+        elif isinstance(arguments, websocket_messages.Cancel):
+            self.subscriptions.cancel(rid)
+        elif isinstance(arguments, websocket_messages.Subscribe):
+            self.subscriptions.subscribe(arguments)
+        elif isinstance(arguments, websocket_messages.Unsubscribe):
+            self.subscriptions.unsubscribe(arguments)
+        elif isinstance(arguments, websocket_messages.Select):
+            self._commands = websocket_messages.PROTOCOLS[arguments.protocol]
+            selected = {"rid": rid, "protocol": arguments.protocol}
+            self.send(dumps({"Selected": selected}))
+        else:
+            guard = self.authenticate(arguments.token)
+            self.engine = self.subscriptions.engine = guard
+            token = None if guard.token is None else replies.token_to_json(guard.token)
+            self.send(replies.reply(rid, 200, token))
+
+    def _lock(self, arguments: Lock) -> None:
+        rid, send_now = arguments.rid, self.send_now or self._send_all
+        self.subscriptions.check_room(rid)
+        contender = Contender(
+            self.engine,
+            self.order,
+            arguments,
+            self.encode,
+            self.send,
+            lambda message: self.send(message) if self.in_flight > 1 else send_now((message,)),
+            partial(self._finished, 1),
+            partial(self.subscriptions.cancel, rid),
+        )
+        self.subscriptions.add(rid, contender)
+        self._started(1)
+        contender.start()
+
+    def _unlock(self, arguments: Unlock, reply: Send) -> None:
+        def done(results: Sequence[Any]) -> None:
+            self._finished(1)
+            if problems := [each for each in results if isinstance(each, Refused | UringError)]:
+                reply(replies.refusal(arguments.rid, replies.to_error(problems[0]), self.encode))
+            else:
+                reply(
+                    replies.reply(arguments.rid, 200, {"held": results[0].succeeded}, self.encode)
+                )
+
+        self.engine.require(Permission("write", ((arguments.key(), b""),)))
+        self._started(1)
+        self.order.submit(self.engine, arguments.commands(), done)
+
+    def _run_task(self, task: Any, reply: Send) -> None:
+        def done(result: Any) -> None:
+            self._finished(1)
+            if not isinstance(result, Failure):
+                reply(replies.outcome_reply(task, result))
+            elif result.check(UringError):
+                reply(replies.refusal(task.rid, result.value))  # type: ignore[arg-type]
+            else:
+                _log.failure("a command failed", failure=result)
+                reply(replies.refusal(task.rid, replies.INTERNAL))
+
+        if isinstance(task, ChangingTask):
+            fields: Any = task
+            call = call_of(fields.idempotency_key, fields.stamp)
+            running = self.order.run(partial(run_once, self.engine, task, call))
+        else:
+            running = task.run(self.engine)
+        self._started(1)
+        Deferred.fromCoroutine(running).addBoth(done)
+
+    # -- requests to the engine ------------------------------------------------------------------
+
+    def _run_fast(self, texts: Sequence[bytes]) -> bool:
+        """Run ``texts`` if all are plain puts or all are plain gets; otherwise return False."""
+        found = fast_commands.decode(texts)
+        if found is None:
+            return False
+        is_read, arguments, requests = found
+        step = READS_MAX if is_read else WRITES_MAX
+        for start in range(0, len(requests), step):
+            done = partial(self._reply_fast, arguments[start : start + step])
+            self._ask(requests[start : start + step], done, is_read)
+        return True
+
+    def _reply_fast(self, arguments: Sequence[Any], results: Sequence[Any]) -> None:
+        self._finished(len(arguments))
+        answers = fast_commands.encode(arguments, results)
+        if answers is None:
+            self._reply(list(zip(map(fast_commands.in_full, arguments), results, strict=True)))
+        else:
+            self._send_soon(answers)
+
+    def _reply(self, results: Sequence[tuple[Any, Any]]) -> None:
+        """Send the replies for some pairs of arguments and result."""
+        if self.send_large and sum(starmap(replies.result_size, results)) > self.limits.turn_bytes:
+            self.send_large(list(starmap(replies.large_reply, results)))
+        else:
+            self._send_soon([replies.result_reply(*each, self.encode) for each in results])
+
+    def _send_soon(self, answers: Sequence[bytes]) -> None:
+        (self.send_now if self.send_now and not self.in_flight else self._send_all)(answers)
+
+    def _send_one(self, answer: bytes) -> None:
+        self._send_soon((answer,))
+
+    def _send_all(self, answers: Sequence[bytes]) -> None:
+        if self.send_all is not None:
+            self.send_all(answers)
+        else:
+            for answer in answers:
+                self.send(answer)
+
+    def _queue(self, arguments: Any, slot: Slot | None) -> None:
+        """Let a request wait for others of its kind, until :meth:`_submit`."""
+        request = arguments.request()
+        is_read = isinstance(arguments, Read)
+        is_stale = is_read and arguments.is_stale()
+        if is_stale or (self._queued and type(arguments) is not type(self._queued[0][0])):
+            self._submit()
+        self._queued.append((arguments, request, slot))
+        is_full = len(self._queued) == (READS_MAX if is_read else WRITES_MAX)
+        if is_stale or is_full or isinstance(arguments, kv.Txn):
+            self._submit(is_stale)
+
+    def _submit(self, is_stale: bool = False) -> None:
+        """Pass the queued requests to the engine.  A stale read is always the only one."""
+        if not self._queued:
+            return
+        queued, self._queued = self._queued, []
+        is_read = isinstance(queued[0][0], Read)
+
+        def done(results: Sequence[Any]) -> None:
+            self._finished(len(queued))
+            pairs = list(zip(queued, results, strict=True))
+            if queued[0][2] is None:
+                self._reply([(arguments, result) for (arguments, _, _), result in pairs])
+                return
+            for (arguments, _, (batch, position)), result in pairs:
+                batch.put_result(position, arguments, result)
+
+        self._ask([request for _, request, _ in queued], done, is_read, is_stale)
+
+    def _ask(self, requests: list[Any], done: Done, is_read: bool, is_stale: bool = False) -> None:
+        self._started(len(requests))
+        if not is_read:
+            self.order.submit(self.engine, requests, done)
+        elif self.is_multiplexed:
+            self._reads.ask(partial(self._query, requests, is_stale), done)
+        else:
+            self._query(requests, is_stale, done)
+
+    def _query(self, requests: list[Any], is_stale: bool, done: Done) -> None:
+        try:
+            self.engine.query(requests, done, is_stale)
+        except Exception:
+            _log.failure("a request failed")
+            done([replies.INTERNAL] * len(requests))
+
+    def _started(self, count: int) -> None:
+        self.in_flight += count
+        if self.in_flight >= self.limits.in_flight and not self._is_busy:
+            self._is_busy = True
+            self.set_busy(True)
+
+    def _finished(self, count: int) -> None:
+        self.in_flight -= count
+        if self._is_busy and self.in_flight <= self.limits.in_flight // 2 and not self._closed:
+            self._is_busy = False
+            self.set_busy(False)
+
+
+# -- lists of commands outside of a WebSocket, as POST /kv takes them ------------------------------
+
+_COMMANDS = {shape.__name__: shape for shape in kv.COMMANDS}
+
+
+class _StaleGet(kv.Get, frozen=True):
+    consistency: Consistency = "stale"
+
+
+def run_commands(engine: Engine, limits: Limits, is_stale: bool, text: bytes) -> Deferred[bytes]:
+    """Run a JSON array of commands without rids, and return the array of their replies."""
+    texts = decode_list(text, limits.batch_commands)
+    answers: Deferred[bytes] = Deferred()
+    batch = replies.BatchReply(
+        len(texts), limits.batch_answer_bytes, answers.callback, with_rids=False
+    )
+    session = Session(engine, limits, "", send=lambda reply: None, set_busy=lambda is_busy: None)
+    session.run_list(texts, {**_COMMANDS, "Get": _StaleGet} if is_stale else _COMMANDS, batch)
+    return answers

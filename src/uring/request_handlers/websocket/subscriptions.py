@@ -1,0 +1,230 @@
+"""The subscriptions, watches and locks of one WebSocket, and the messages of the first two."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Protocol, TypeAlias
+
+from attrs import define, evolve, field
+
+from uring.core.engine.interface import Engine
+from uring.core.watch import Notification, Subscription, Watch
+from uring.errors import BadRequest, NotFound, Unavailable, UringError
+from uring.request_handlers import replies, websocket_messages
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.values import dumps
+from uring.request_handlers.watch_events import (
+    CHANNELS,
+    event_messages,
+    message_tails,
+    read_keys,
+    read_ring,
+)
+from uring.request_handlers.websocket_messages import Subscribe, Unsubscribe, WatchArguments
+
+Send: TypeAlias = Callable[[bytes], None]
+
+PROGRESS_SECONDS_MAX = 3600.0
+
+
+def make_watch(arguments: WatchArguments) -> Watch:
+    """Return the watch that a client asks for.  Raises BadRequest."""
+    channel, start, seconds = arguments.channel, arguments.start, arguments.progress
+    prefix, keys = CHANNELS[channel], (arguments.prefix or "").encode()
+    if seconds and not 1 <= seconds <= PROGRESS_SECONDS_MAX:
+        raise BadRequest(f"progress must be 0 (never) or 1 to {PROGRESS_SECONDS_MAX:.0f} seconds")
+    if keys and channel != "kv":
+        raise BadRequest("only the channel kv supports prefixes; omit the prefix")
+    if channel == "uring" and (start is not None or arguments.snapshot):
+        raise BadRequest("the channel uring keeps no events: omit from and snapshot")
+    if arguments.snapshot and start is not None:
+        raise BadRequest("use either snapshot or from, not both")
+    return Watch(
+        prefix=prefix + keys,
+        start=start,
+        read_snapshot=partial(read_keys if channel == "kv" else read_ring, prefix + keys),
+        begins_with_snapshot=arguments.snapshot,
+        progress=seconds,
+        accepts_parts=True,
+    )
+
+
+@define(eq=False)
+class SocketSink:
+    """Sends the messages of one subscription; without a rid, only events."""
+
+    owner: Subscriptions
+    forget: Callable[[], None]
+    """Removes the subscription, which has ended."""
+    about: dict[str, Any]
+    """The fields of every message: the channel and, if given, the rid and the prefix."""
+    head: bytes = b'{"Msg":{'
+    """The beginning of the message with an event."""
+
+    @property
+    def full(self) -> bool:
+        return self.owner.full()
+
+    def subscribed(self, revision: int) -> None:
+        self._send("Subscribed", revision=revision)
+
+    def on_events(self, batch: Sequence[Notification]) -> bool:
+        if self.owner.encode is not dumps:
+            events = list(event_messages(self.about["channel"], batch))
+            for event in events:
+                self._send("Msg", **event)
+            return bool(events)
+        send, head = self.owner.send, self.head  # the text of an event is shared by all clients
+        tails = message_tails(self.about["channel"], self.about.get("prefix"), batch)
+        for tail in tails:
+            send(head + tail)
+        return bool(tails)
+
+    def compacted(self, revision: int, oldest: int) -> None:
+        self._send("Compacted", revision=revision, oldest=oldest)
+
+    def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
+        self._send("Snapshot", revision=revision, items=items, last=last)
+
+    def progress(self, revision: int) -> None:
+        self._send("Progress", revision=revision)
+
+    def ended(self, error: UringError, resume: int | None) -> None:
+        self.forget()
+        if "rid" not in self.about:
+            self.owner.hang_up(str(error))
+            return
+        more = {} if resume is None else {"from": resume}
+        self._send(
+            "Ended", code=error.status, error=replies.problem(error), reason=str(error), **more
+        )
+
+    def _send(self, name: str, **more: Any) -> None:
+        if "rid" in self.about:
+            self.owner.send(self.owner.encode({name: {**self.about, **more}}))
+
+
+class Stream(Protocol):
+    """A command that sends messages until it is closed."""
+
+    def resume(self) -> None:
+        """Continue, because the client reads again."""
+
+    def close(self) -> None: ...
+
+
+@define(eq=False)
+class Subscriptions:
+    """The open subscriptions, by channel and prefix, and the watches and locks, by rid."""
+
+    engine: Engine
+    limits: Limits
+    send: Send
+    full: Callable[[], bool]
+    hang_up: Callable[[str], None]
+    """Closes the connection for a reason."""
+    encode: replies.Encode = dumps
+    _open: dict[tuple[str, str], Subscription] = field(factory=dict, init=False)
+    _streams: dict[int, Stream] = field(factory=dict, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def watch(self, arguments: websocket_messages.Watch) -> None:
+        """Start a watch.  Raises UringError."""
+        rid, watch = arguments.rid, make_watch(arguments)
+        self.check_room(rid)
+        about = _about(rid, arguments.channel, arguments.prefix)
+        sink = SocketSink(self, partial(self.cancel, rid), about, b'{"Msg":{"rid":%d,' % rid)
+        self.add(rid, self.engine.watch(watch, sink))
+
+    def check_room(self, rid: int) -> None:
+        """Raise BadRequest if no stream with this rid can be added."""
+        if rid in self._streams:
+            raise BadRequest(f"a watch or a lock of this connection has the rid {rid}; use another")
+        if len(self._streams) >= self.limits.streams:
+            raise BadRequest(
+                f"a connection can have at most {self.limits.streams} watches and locks; open "
+                "another connection"
+            )
+
+    def add(self, rid: int, stream: Stream) -> None:
+        if self._is_closed:  # the first message of the stream was too much for a slow client
+            stream.close()
+        else:
+            self._streams[rid] = stream
+
+    def cancel(self, rid: int) -> None:
+        stream = self._streams.pop(rid, None)
+        if stream is not None:
+            stream.close()
+
+    def subscribe(self, arguments: Subscribe) -> None:
+        """Start a subscription, which replaces one with the same channel and prefix.
+
+        Raises UringError.
+        """
+        rid, channel, prefix = arguments.rid, arguments.channel, arguments.prefix
+        if rid is None and (arguments.start is not None or arguments.snapshot):
+            raise BadRequest("a subscription with from or snapshot needs a rid")
+        name = (channel, prefix or "")
+        existing = self._open.get(name)
+        if existing is None and len(self._open) >= self.limits.subscriptions:
+            raise BadRequest(
+                f"a connection can have at most {self.limits.subscriptions} subscriptions; open "
+                "another connection"
+            )
+        watch = make_watch(arguments)
+        if existing is not None and watch.start is None and not watch.begins_with_snapshot:
+            watch = evolve(watch, start=existing.missing)
+        if rid is None:
+            watch = evolve(watch, progress=0.0)
+        sink = SocketSink(self, lambda: self._forget(sink), _about(rid, channel, prefix))
+        try:
+            subscription = self.engine.watch(watch, sink)
+        except Unavailable as error:
+            if rid is not None:
+                raise
+            self.hang_up(str(error))  # without a rid, there is no message for this
+            return
+        if existing is not None:
+            existing.close()
+        self._open[name] = subscription
+
+    def unsubscribe(self, arguments: Unsubscribe) -> None:
+        """End a subscription, or all of a channel if no prefix is given.
+
+        Raises NotFound.
+        """
+        channel, prefix = arguments.channel, arguments.prefix
+        chosen = [name for name in self._open if name[0] == channel and prefix in (None, name[1])]
+        if not chosen:
+            raise NotFound(f"there is no subscription to {channel}")
+        for name in chosen:
+            self._open.pop(name).close()
+        if arguments.rid is not None:
+            about = _about(arguments.rid, channel, prefix)
+            self.send(dumps({"Unsubscribed": about}))
+
+    def _forget(self, sink: SocketSink) -> None:
+        """Remove the subscription of ``sink``, which has ended."""
+        self._open = {name: each for name, each in self._open.items() if each.sink is not sink}
+
+    def resume(self) -> None:
+        """Continue all subscriptions: the client reads again."""
+        for stream in self._all():
+            stream.resume()
+
+    def close(self) -> None:
+        self._is_closed = True
+        for stream in self._all():
+            stream.close()
+        self._open.clear()
+        self._streams.clear()
+
+    def _all(self) -> list[Stream]:
+        return [*self._open.values(), *self._streams.values()]
+
+
+def _about(rid: int | None, channel: str, prefix: str | None) -> dict[str, Any]:
+    about = {"rid": rid, "channel": channel, "prefix": prefix or None}
+    return {name: value for name, value in about.items() if value is not None}

@@ -1,0 +1,170 @@
+"""The messages of clients on the WebSocket.
+
+Each is an object with one field, the name of the command: ``{"Get": {"rid": 1, "key": "a"}}``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Literal, TypeAlias
+
+import msgspec
+from msgspec import Raw, Struct
+
+from uring.errors import BadRequest
+from uring.request_handlers import idempotent_tasks, kv, locks, members, ring, ring_transfers
+from uring.request_handlers.arguments import (
+    Arguments,
+    ChangingTask,
+    IdempotencyKey,
+    Prefix,
+    Revision,
+    Stamp,
+)
+from uring.request_handlers.decode import decode
+
+RID_MIN, RID_MAX = -(1 << 63), (1 << 64) - 1
+_FIELDS = dict[str, Raw]
+
+Channel: TypeAlias = Literal["kv", "mring", "uring"]
+Protocol: TypeAlias = Literal["KV", "MRing", "URing", "Status", "Version"]
+
+
+class Version(Arguments, frozen=True):
+    pass
+
+
+class Select(Arguments, frozen=True):
+    protocol: Protocol
+
+
+class As(Arguments, frozen=True):
+    """Run a command of another protocol."""
+
+    protocol: Protocol
+    cmd: Raw
+
+
+class Auth(Arguments, frozen=True):
+    token: str
+
+
+class WatchArguments(Arguments, frozen=True):
+    """The changes that a client wants to get; also the parameters of GET /watch."""
+
+    channel: Channel
+    prefix: Prefix | None = None
+    start: Revision | None = msgspec.field(name="from", default=None)
+    snapshot: bool = False
+    progress: float = 10.0
+
+
+class Subscribe(WatchArguments, frozen=True):
+    rid: int | None = None
+
+
+class Unsubscribe(Arguments, frozen=True):
+    channel: Channel
+    rid: int | None = None
+    prefix: Prefix | None = None
+
+
+class Watch(WatchArguments, frozen=True, kw_only=True):
+    """A subscription that is known by its rid, which all of its messages have."""
+
+    rid: int
+
+
+class Cancel(Arguments, frozen=True):
+    """End the messages of a Watch or a Lock."""
+
+    rid: int
+
+
+Commands: TypeAlias = dict[str, type[Any]]
+"""The type of the arguments of each command."""
+
+
+def _with_rid(shapes: Iterable[type[Arguments]]) -> Commands:
+    """Add the fields that the bodies of REST do not have."""
+    found: Commands = {}
+    for shape in shapes:
+        name, fields = shape.__name__, list[Any]([("rid", int)])
+        if issubclass(shape, ChangingTask):
+            fields += [
+                ("idempotency_key", IdempotencyKey | None, None),
+                ("stamp", Stamp | None, None),
+            ]
+        found[name] = msgspec.defstruct(name, fields, bases=(shape,), frozen=True, kw_only=True)
+    return found
+
+
+CONTROL: Commands = {
+    **_with_rid((Select, Auth, members.Status, Version, idempotent_tasks.Stamp)),
+    **{shape.__name__: shape for shape in (As, Subscribe, Unsubscribe, Watch, Cancel)},
+}
+"""The commands of every protocol."""
+_NOT_IN_AS = ("As", "Select", "Auth")
+_MEMBERS = _with_rid(members.COMMANDS)
+PROTOCOLS: dict[Protocol, Commands] = {
+    "KV": {**_with_rid(kv.COMMANDS), "Lock": locks.Lock, "Unlock": locks.Unlock, **CONTROL},
+    "MRing": {**_with_rid((*ring.COMMANDS, *ring_transfers.COMMANDS)), **CONTROL},
+    "URing": {**_MEMBERS, "Members": _MEMBERS["GetNodes"], **CONTROL},
+    "Status": {"Get": CONTROL["Status"], **CONTROL},
+    "Version": {"Get": CONTROL["Version"], **CONTROL},
+}
+
+
+def check_as(arguments: As) -> Commands:
+    """Return the commands of the protocol that ``arguments`` name.  Raises BadRequest."""
+    name, _ = _split(arguments.cmd)
+    if name in _NOT_IN_AS:
+        raise BadRequest(
+            f"{', '.join(_NOT_IN_AS)} cannot be sent within As; send them as messages of their own"
+        )
+    return PROTOCOLS[arguments.protocol]
+
+
+def decode_message(data: bytes | Raw, commands: Commands) -> Any:
+    """Return the arguments of a command; their type tells the command.  Raises BadRequest."""
+    name, arguments = _split(data)
+    if name not in commands:
+        if commands is CONTROL:
+            raise BadRequest(
+                f"unknown command {name[:64]!r}: select a protocol first, such as "
+                '{"Select": {"rid": 1, "protocol": "KV"}}'
+            )
+        raise BadRequest(f"unknown command {name[:64]!r}; use one of {', '.join(commands)}")
+    found = decode(arguments, commands[name])
+    rid = getattr(found, "rid", None)
+    if rid is not None and not RID_MIN <= rid <= RID_MAX:
+        raise BadRequest("rid must be an integer of at most 64 bits")
+    return found
+
+
+def _split(data: bytes | Raw) -> tuple[str, Raw]:
+    """Return the name of a command and its arguments, not decoded yet.  Raises BadRequest."""
+    fields = decode(data, _FIELDS)
+    if len(fields) != 1:
+        raise BadRequest(
+            'a command must be an object with one field, such as {"Get": {"rid": 1, "key": "k"}}'
+        )
+    return next(iter(fields.items()))
+
+
+class _Labelled(Struct):
+    """The fields of a wrong message that its reply needs."""
+
+    rid: int | None = None
+    cmd: Raw = Raw()
+
+
+def find_rid(data: bytes | Raw, is_nested: bool = False) -> int | None:
+    """Return the rid of a message that is refused, None if it has no valid one."""
+    try:
+        (fields,) = msgspec.json.decode(data, type=dict[str, _Labelled]).values()
+    except (msgspec.DecodeError, ValueError, RecursionError):
+        return None
+    if bytes(fields.cmd) and not is_nested:
+        return find_rid(fields.cmd, is_nested=True)
+    return fields.rid if fields.rid is not None and RID_MIN <= fields.rid <= RID_MAX else None
