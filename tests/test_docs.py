@@ -37,7 +37,11 @@ class DocumentTests(SynchronousTestCase):
     def test_no_installation_by_name(self) -> None:
         """A package index could give users somebody else's package of this name."""
         by_name = re.compile(r"\b(install|add|uvx)\s+(-\S+\s+)*['\"]?uring(?![\w/-]|\.\w)")
-        paths = [*documents(), *(ROOT / "src/uring/deployment").rglob("*.*"), *ROOT.glob("bin/*")]
+        paths = [
+            *documents(),
+            *(ROOT / "src/uring/server/deployment").rglob("*.*"),
+            *ROOT.glob("bin/*"),
+        ]
         found = [
             path.name
             for path in paths

@@ -100,7 +100,7 @@ class InstallTests(TestCase):
         names = zipfile.ZipFile(wheel).namelist()
         self.assertIn("twisted/plugins/uring_plugin.py", names)
         self.assertIn("uring/py.typed", names)
-        self.assertIn("uring/deployment/systemd/uring.service", names)
+        self.assertIn("uring/server/deployment/systemd/uring.service", names)
         self.assertEqual(self.relative_links(wheel), [])
         self.assertEqual([name for name in names if "dropin" in name], [])
         self.assertEqual(

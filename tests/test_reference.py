@@ -105,7 +105,9 @@ class MetricsTests(TestCase):
 
 class HandWrittenTests(SynchronousTestCase):
     def test_routes(self):
-        description = json.loads(files("uring.api.rest").joinpath("openapi.json").read_bytes())
+        description = json.loads(
+            files("uring.server.api.rest").joinpath("openapi.json").read_bytes()
+        )
         text = re.sub(r"\{\w+\}", "{}", read("rest*.md", "watches.md", "repeated-requests.md"))
         shown = set(re.findall(r"\b(?:GET|PUT|POST|DELETE) /[\w/{}.-]*", text))
         routes = {line.removeprefix("route ") for line in surface.routes(description)}

@@ -5,7 +5,6 @@ import inspect
 from itertools import pairwise
 
 from docs.generate.markdown import number, prose, require_described, size, table
-from uring.api.etcd.ranges import RESPONSE_BYTES_MAX
 from uring.cli import json_input
 from uring.cli.import_export import importer
 from uring.client.argument_checks import DATA_BYTES_MAX
@@ -25,6 +24,7 @@ from uring.request_handlers import timer_counts as timer_views
 from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
 from uring.request_handlers.named_sets import SETS_MAX
 from uring.request_handlers.websocket.subscriptions import PROGRESS_SECONDS_MAX
+from uring.server.api.etcd.ranges import RESPONSE_BYTES_MAX
 from uring.server.limit_options import GROUPS, AllLimits
 from uring.server.log_observers import WARNINGS_MAX
 from uring.utils.inputs.toml_file import TOML_BYTES_MAX

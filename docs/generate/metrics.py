@@ -6,8 +6,8 @@ from types import SimpleNamespace
 from prometheus_client.core import Metric
 
 from docs.generate.markdown import prose, table
-from uring.api.rest.metrics import JobCollector, NodeCollector
 from uring.core.engine.metrics import Measures
+from uring.server.api.rest.metrics import JobCollector, NodeCollector
 
 _SUFFIXES = {"counter": "_total", "info": "_info"}
 _SECTIONS = {

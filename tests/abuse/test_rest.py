@@ -15,8 +15,8 @@ from twisted.logger import formatEvent, globalLogPublisher
 
 from tests.selection import slow
 from tests.support.http import SiteTestCase, complete, has_code, parse
-from uring.api.site import SWEEP_SECONDS
 from uring.request_handlers.client_limits import Limits
+from uring.server.api.site import SWEEP_SECONDS
 
 HOST = b"Host: localhost\r\n"
 PUT = b'{"value":"v"}'

@@ -12,7 +12,7 @@ from twisted.logger import globalLogPublisher
 from tests.selection import slow
 from tests.support.http import SiteTestCase, WebSocketClient, has_code, has_head, masked, parse
 from tests.support.waiting import WAIT_SECONDS
-from uring.api.site import SWEEP_SECONDS
+from uring.server.api.site import SWEEP_SECONDS
 
 VERSION = masked(b'{"Version":{"rid":7}}')
 CLOSED = 0

@@ -12,7 +12,7 @@ import treq
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from tests.api.etcd.base import b64
+from tests.server.api.etcd.base import b64
 from uring.cli import exit_codes
 from uring.cli.commands.copy import Copy
 from uring.core.etcd_protocol.messages import KeyValue

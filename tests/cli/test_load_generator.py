@@ -12,7 +12,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from uring.api.websocket.fast_frames import text_frames
 from uring.cli.commands.del_ import remove_all
 from uring.cli.load_generator.connection import Connection, SendTimes
 from uring.cli.load_generator.generator import PROGRESS_STEPS, Latencies, Load
@@ -21,6 +20,7 @@ from uring.client import Item, Page, Reply
 from uring.client.errors import ProtocolError
 from uring.errors import BadRequest, Unavailable
 from uring.request_handlers.replies import refusal, reply
+from uring.server.api.websocket.fast_frames import text_frames
 from uring.utils.runtime.twisted import TwistedRuntime
 
 

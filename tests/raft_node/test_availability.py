@@ -11,7 +11,6 @@ from tests.raft_node.test_membership import hello
 from tests.support.commands import get, put, value, values
 from tests.support.node_harness import ELECTION, TICK, NodeHarness, make_harness
 from tests.support.watch_harness import Recorder
-from uring.api.authentication import Authenticator
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token
 from uring.core.keyspace.commands import Grant, Lease, Put, RangeResult
@@ -34,6 +33,7 @@ from uring.raft_node.raft.types import (
 )
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.client_limits import Limits
+from uring.server.api.authentication import Authenticator
 
 OTHERS = {
     1: MemberRecord("127.0.0.1:8081", b"1" * 16),

@@ -6,13 +6,13 @@ from twisted.internet.defer import Deferred
 
 from tests.raft_node.harness_cluster import HarnessClusterTestCase
 from tests.support.commands import put
-from uring.api.etcd import cluster, lease, maintenance
 from uring.core.etcd_protocol import messages as m
 from uring.core.keyspace.commands import Grant, Txn
 from uring.core.recipes.locks import is_lock_key
 from uring.errors import BadRequest, Unavailable
 from uring.raft_node.members import bootstrap
 from uring.request_handlers.members import GetNode
+from uring.server.api.etcd import cluster, lease, maintenance
 
 
 class ServicesTestCase(HarnessClusterTestCase):

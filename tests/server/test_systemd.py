@@ -20,8 +20,8 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 
 from contrib import SOURCE
 from tests.support.fake_engine import FakeEngine
-from uring.api.rest.metrics import JobCollector, make_registry
 from uring.raft_node.peers.address import advertised
+from uring.server.api.rest.metrics import JobCollector, make_registry
 from uring.server.options import Options
 from uring.server.security import secure
 from uring.server.systemd import SystemdNotifier

@@ -18,9 +18,9 @@ from twisted.trial.unittest import TestCase
 
 from tests.support.fake_engine import FakeEngine
 from tests.support.waiting import TEST_SECONDS
-from uring.api.site import make_site
 from uring.errors import ERRORS
 from uring.request_handlers.client_limits import Limits
+from uring.server.api.site import make_site
 
 
 class RawClient(Protocol):

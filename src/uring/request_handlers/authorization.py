@@ -1,6 +1,6 @@
 """Permissions: an engine that does only what one token allows.  Every API uses one.
 
-:mod:`uring.api.authentication` decides what is allowed without a token.
+:mod:`uring.server.api.authentication` decides what is allowed without a token.
 """
 
 from __future__ import annotations

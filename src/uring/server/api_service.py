@@ -14,12 +14,12 @@ from twisted.logger import Logger, globalLogPublisher
 from twisted.python.failure import Failure
 
 import uring
-from uring.api.etcd.server import EtcdFactory
-from uring.api.site import ProbesFactory, UringSite, make_site
 from uring.core.engine.interface import Engine
 from uring.core.ring.rings import Rings
 from uring.errors import UringError
 from uring.raft_node.peers.address import advertised, canonical
+from uring.server.api.etcd.server import EtcdFactory
+from uring.server.api.site import ProbesFactory, UringSite, make_site
 from uring.server.certificate_checks import objections
 from uring.server.file_descriptors import Reserve, fit_limits, present_limit
 from uring.server.log_observers import RecentWarnings

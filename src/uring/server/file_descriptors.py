@@ -19,7 +19,7 @@ from twisted.logger import Logger
 from twisted.protocols.policies import ProtocolWrapper
 from twisted.python.failure import Failure
 
-from uring.api.http.refused_connections import WARNING_SECONDS
+from uring.server.api.http.refused_connections import WARNING_SECONDS
 from uring.server.limit_options import AllLimits
 
 RESERVED = 256

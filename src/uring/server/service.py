@@ -16,7 +16,6 @@ from twisted.internet import defer
 from twisted.internet.defer import DeferredList
 
 import uring
-from uring.api.etcd.server import Publication
 from uring.core.auth.tokens import INITIAL, Token
 from uring.core.partitions.keeper import Keeper
 from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
@@ -38,6 +37,7 @@ from uring.raft_node.store.disk_thread import DiskThread
 from uring.raft_node.store.file_permissions import is_exposed
 from uring.request_handlers import timer_charts
 from uring.server import admin_token, initial_cluster
+from uring.server.api.etcd.server import Publication
 from uring.server.api_service import ApiService
 from uring.server.cluster_options import initial_members, token_digest
 from uring.server.options import Settings

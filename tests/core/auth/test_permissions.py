@@ -13,8 +13,6 @@ from tests.core.auth.permissions import ADMIN, COMMANDS, CONVERSATION, NOBODY, R
 from tests.selection import slow
 from tests.support.commands import put
 from tests.support.http import Response, SiteTestCase, WebSocketClient, complete, has_head, parse
-from uring.api.authentication import Authenticator
-from uring.api.rest.resource import Rest
 from uring.core.auth import tokens
 from uring.core.auth.tokens import Token, digest
 from uring.core.engine.requests import update
@@ -23,6 +21,8 @@ from uring.core.ring.plans import NewNode
 from uring.core.ring.rings import Rings
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
+from uring.server.api.authentication import Authenticator
+from uring.server.api.rest.resource import Rest
 
 ROLES = (NOBODY, READ, WRITE, ADMIN)
 TENANT = "tenant"

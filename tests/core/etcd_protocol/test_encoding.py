@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.selection import slow
-from uring.api.etcd.method_table import METHODS
 from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.encoding import (
     DecodingError,
@@ -22,6 +21,7 @@ from uring.core.etcd_protocol.encoding import (
     from_json,
     to_json,
 )
+from uring.server.api.etcd.method_table import METHODS
 
 RECORDED: list[tuple[str, Message]] = [
     ("0a03666f6f12036261722001", m.PutRequest(b"foo", b"bar", prev_kv=True)),

@@ -7,17 +7,17 @@ from itertools import product
 
 from attrs import define
 
-from tests.api import test_watch as own_api
-from tests.api.etcd import test_watch as etcd_api
 from tests.core.watch.test_hub import HubTestCase
+from tests.server.api import test_watch as own_api
+from tests.server.api.etcd import test_watch as etcd_api
 from tests.support.commands import cas, delete, put
 from tests.support.watch_harness import Recorder
-from uring.api.etcd.watch import WatchStream
 from uring.core.etcd_protocol.encoding import decode, to_json
 from uring.core.etcd_protocol.messages import WatchCreateRequest, WatchRequest, WatchResponse
 from uring.core.keyspace.commands import Txn
 from uring.core.watch import large_batches
 from uring.errors import Unavailable
+from uring.server.api.etcd.watch import WatchStream
 
 KEYS = "abcde"
 ALL = Txn((), tuple(put(key, "1") for key in KEYS))

@@ -23,11 +23,6 @@ from websockets.utils import apply_mask
 from tests.support.commands import cas, delete, get, put
 from tests.support.fake_engine import FakeEngine
 from tests.support.memory_state import MemoryState
-from uring.api.etcd.auth import Login
-from uring.api.etcd.grpc import GrpcCall, GrpcClient
-from uring.api.etcd.http2 import Http2Protocol
-from uring.api.site import make_site
-from uring.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.core.etcd_protocol import encoding as etcd
 from uring.core.etcd_protocol.http2_frames import END_HEADERS, END_STREAM, PREFACE, Kind, frame
 from uring.core.etcd_protocol.messages import (
@@ -74,6 +69,11 @@ from uring.request_handlers import kv
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.decode import decode_list
 from uring.request_handlers.websocket.session import Session
+from uring.server.api.etcd.auth import Login
+from uring.server.api.etcd.grpc import GrpcCall, GrpcClient
+from uring.server.api.etcd.http2 import Http2Protocol
+from uring.server.api.site import make_site
+from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
 
 T = TypeVar("T")
 LIMIT = 4096

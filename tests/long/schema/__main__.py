@@ -12,7 +12,7 @@ from twisted.internet.task import react
 from tests.long.runner import Parser, Report
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from tests.support.nodes import running_cluster
-from uring.api.rest.resource import openapi
+from uring.server.api.rest.resource import openapi
 
 ALONE = ("postTokens",)
 """The first token would shut out all other requests."""

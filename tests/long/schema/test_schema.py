@@ -7,7 +7,7 @@ from tests.integration.base import ProcessTestCase
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS
-from uring.api.rest.resource import openapi
+from uring.server.api.rest.resource import openapi
 
 SEED = 20_261_125
 STREAMS = "^/watch$"

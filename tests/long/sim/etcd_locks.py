@@ -18,12 +18,12 @@ from tests.long.sim.actors import Actor, violated
 from tests.long.sim.locks import NAME, check_only_holder, new_process
 from tests.long.sim.process import CrashingEngine
 from tests.long.sim.remote import DELAY
-from uring.api.etcd import locks
 from uring.core.engine.requests import write
 from uring.core.etcd_protocol.messages import LockRequest
 from uring.core.keyspace.commands import Grant, Revoke
 from uring.core.keyspace.leases import ID_END
 from uring.errors import UringError
+from uring.server.api.etcd import locks
 
 if TYPE_CHECKING:
     from tests.long.sim.world import World

@@ -19,9 +19,9 @@ from twisted.python.failure import Failure
 
 from tests.long.sim.process import CrashingEngine
 from tests.long.sim.remote import DELAY, Process
-from uring.api.site import make_site
 from uring.client import Client
 from uring.request_handlers.client_limits import Limits
+from uring.server.api.site import make_site
 from uring.utils.runtime.errors import unreachable
 from uring.utils.runtime.network import Receiver
 

@@ -1,0 +1,174 @@
+"""Authentication: finds the token of each request, and the routes with its permissions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeAlias
+
+from attrs import define, field, frozen
+
+from uring.core.auth.tokens import Token
+from uring.core.engine.interface import Engine
+from uring.errors import Unauthorized
+from uring.request_handlers.authorization import WHO, Guard
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.token_guards import TokenGuards
+from uring.server.api.dashboard import ASSETS
+from uring.server.api.rest.single_key import Keys
+
+PUBLIC = frozenset(
+    (
+        b"/",
+        b"/livez",
+        b"/readyz",
+        b"/version",
+        b"/openapi.json",
+        b"/asyncapi.json",
+        b"/dashboard",
+        *(b"/dashboard/" + name.encode() for name in ASSETS),
+    )
+)
+"""Paths that need no token."""
+
+STATUS = b"/status"
+"""Public on a node that is not a member: it cannot check tokens, but must be able to say why."""
+
+PROBES = frozenset((b"/livez", b"/readyz"))
+"""Paths that need no certificate of the client at --http."""
+
+_ABOUT_THE_NODE = PUBLIC | {
+    STATUS,
+    b"/cluster",
+    b"/cluster/findings",
+    b"/cluster/timeline",
+    b"/disk/probe",
+    b"/metrics",
+    b"/warnings",
+}
+
+MakeRoutes: TypeAlias = Callable[[Engine], tuple[Keys, Any]]
+
+
+def is_about_the_node(request: Any) -> bool:
+    """Tell whether every node can answer a request at any time, even without a leader.
+
+    Such requests are about the node and the members that it knows, not about keys.
+    """
+    is_member = request.method == b"GET" and request.path.startswith((b"/node/", b"/uring/"))
+    return is_member or request.path in _ABOUT_THE_NODE
+
+
+@frozen(eq=False)
+class TokenRoutes:
+    """The engine with the permissions of one token, and the REST resources that use it."""
+
+    guard: Guard
+    keys: Keys
+    rest: Any
+
+
+@define(eq=False)
+class Authenticator:
+    """Finds the routes for each request by its token or, without one, by its certificate."""
+
+    engine: Engine
+    limits: Limits
+    clock: Any
+    make_routes: MakeRoutes
+    public: TokenRoutes = field(init=False)
+    """Serves public paths without authentication."""
+    anonymous: TokenRoutes = field(init=False)
+    """Serves requests without a token: allows everything until there is a token, then nothing."""
+    _guards: TokenGuards = field(init=False)
+    _by_token: dict[Token, TokenRoutes] = field(factory=dict, init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._guards = TokenGuards(self.engine, self.limits, self.clock)
+        guard = self._guards.anonymous
+        self.anonymous = TokenRoutes(guard, *self.make_routes(guard))
+        self.public = TokenRoutes(guard, *self.make_routes(self.engine))
+        self.engine.access.on_change.append(self._drop_removed_tokens)
+
+    def authenticate_request(self, request: Any) -> TokenRoutes:
+        """Return the routes for a request.  Raises Unauthorized, TooManyFailures, Unavailable."""
+        if request.path in PUBLIC or (request.path == STATUS and not self.engine.is_member):
+            return self.public
+        if not self.engine.access.required:
+            return self.anonymous
+        given = request.requestHeaders.getRawHeaders(b"authorization", [])
+        is_websocket = request.path == b"/uring" and request.requestHeaders.hasHeader(b"upgrade")
+        if not given:
+            name = certificate_name(request.transport)
+            routes = self.authenticate_certificate(name)
+            if routes is self.anonymous and not is_websocket:  # which can send a token later
+                has = "" if name is None else f"the certificate {name[:255]!r} has no role, so "
+                raise Unauthorized(f"{has}a token is required: {WHO}")
+            return routes
+        if len(given) > 1:
+            raise Unauthorized("send only one Authorization header")
+        address = getattr(request.getClientAddress(), "host", "")
+        return self.authenticate_header(given[0].decode("latin-1"), address)
+
+    def authenticate_certificate(self, name: str | None) -> TokenRoutes:
+        """Return the routes for a client without a token; see :func:`certificate_name`."""
+        return self._routes_of(self._guards.for_certificate(name).token)
+
+    def authenticate_header(
+        self, authorization: str | None, address: str, transport: Any = None
+    ) -> TokenRoutes:
+        """Return the routes for an Authorization header; raises like :meth:`authenticate`."""
+        if authorization is None or not self.engine.access.required:
+            return self.authenticate_certificate(certificate_name(transport))
+        return self._routes_of(self._guards.for_header(authorization, address).token)
+
+    def authenticate(self, text: str, address: str) -> TokenRoutes:
+        """Return the routes for a token.  Raises Unauthorized, TooManyFailures, Unavailable."""
+        return self._routes_of(self._guards.authenticate(text, address).token)
+
+    def is_unknown(self, request: Any) -> bool:
+        """Tell whether a request needs a token, and has none that this node knows.
+
+        The token may have been created at another node a moment ago.  A WebSocket may send it next.
+        """
+        if request.path in PUBLIC or not self.engine.access.required:
+            return False
+        given = request.requestHeaders.getRawHeaders(b"authorization", [b""])
+        return self.keys_of(given[0], request.transport) is None
+
+    def keys_of(self, authorization: bytes, transport: Any = None) -> Keys | None:
+        """Return the keys for an Authorization header or, if it is empty, for the certificate.
+
+        If anything is wrong with it, return None: :meth:`authenticate_request` refuses it later.
+        """
+        access = self.engine.access
+        if not access.is_current:
+            return None
+        if not authorization:
+            token = access.find_certificate(certificate_name(transport))
+        elif authorization[:7].lower() == b"bearer ":
+            token = access.find(authorization[7:].decode("latin-1").strip())
+        else:
+            return None
+        return None if token is None else self._routes_of(token).keys
+
+    def _routes_of(self, token: Token | None) -> TokenRoutes:
+        if token is None:
+            return self.anonymous
+        found = self._by_token.get(token)
+        if found is None:
+            guard = self._guards.for_token(token)
+            found = self._by_token[token] = TokenRoutes(guard, *self.make_routes(guard))
+        return found
+
+    def _drop_removed_tokens(self) -> None:
+        knows = self.engine.access.knows
+        self._by_token = {token: each for token, each in self._by_token.items() if knows(token)}
+
+
+def certificate_name(transport: Any) -> str | None:
+    """Return the name in the verified certificate of a client, None without a certificate.
+
+    See :class:`uring.raft_node.peers.tls.ClientTls`.
+    """
+    get_handle = getattr(transport, "getHandle", None)
+    return getattr(get_handle(), "client_name", None) if get_handle else None

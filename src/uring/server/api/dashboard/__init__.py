@@ -1,0 +1,71 @@
+"""The dashboard: a page with its style and scripts, which are files in this folder.
+
+Start with ``index.html``.  ``app.js`` loads the data, and each panel has a script of its own.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from html import escape
+from importlib.resources import files
+
+from attrs import define
+from twisted.web.http import Request
+
+from uring.core.engine.interface import Engine
+from uring.errors import NotFound
+from uring.server.api.rest.base_routes import Routes, sized
+
+POLICY = (
+    b"default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; "
+    b"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+)
+"""The page may load only its own files, and other pages cannot put it into a frame."""
+
+_TYPES = {".css": b"text/css; charset=utf-8", ".js": b"text/javascript; charset=utf-8"}
+ASSETS = {
+    each.name: kind
+    for each in files(__package__).iterdir()
+    for suffix, kind in _TYPES.items()
+    if each.name.endswith(suffix)
+}
+"""The files that the page loads, with their types."""
+
+
+@cache
+def _asset(name: str) -> bytes:
+    return files(__package__).joinpath(name).read_bytes()
+
+
+def wants_page(request: Request) -> bool:
+    accepted = request.requestHeaders.getRawHeaders(b"accept", [])
+    return any(b"text/html" in value for value in accepted)
+
+
+def page(request: Request, engine: Engine) -> bytes:
+    """Respond with the page; its title is the name of the cluster."""
+    title = escape(engine.status()["cluster_name"] or "uring").encode()
+    body = _asset("index.html").replace(b"<title></title>", b"<title>%b</title>" % title)
+    return _respond(request, b"text/html; charset=utf-8", body)
+
+
+def _respond(request: Request, kind: bytes, body: bytes) -> bytes:
+    request.setHeader(b"Content-Security-Policy", POLICY)
+    request.setHeader(b"Referrer-Policy", b"no-referrer")
+    request.setHeader(b"Vary", b"Accept")
+    return sized(request, kind, body)
+
+
+@define(eq=False, slots=False)
+class Dashboard(Routes):
+    app = Routes.app
+
+    @app.route("/dashboard", methods=["GET"])
+    def dashboard(self, request: Request) -> bytes:
+        return page(request, self.engine)
+
+    @app.route("/dashboard/<name>", methods=["GET"])
+    def asset(self, request: Request, name: str) -> bytes:
+        if name not in ASSETS:
+            raise NotFound("the dashboard has no such file")
+        return _respond(request, ASSETS[name], _asset(name))

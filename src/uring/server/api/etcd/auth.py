@@ -1,0 +1,65 @@
+"""Login, and the permissions of each call.
+
+uring has tokens instead of users.  A client logs in with any user name, and a token as the
+password.  It gets the same token back, and sends it with all further calls.  A client that
+sends no token has the role of its certificate.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import define
+
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol import messages as m
+from uring.errors import Unauthorized
+from uring.request_handlers.authorization import Guard
+from uring.server.api.authentication import Authenticator, certificate_name
+from uring.server.api.etcd import errors
+from uring.server.api.etcd.response_header import header
+
+
+@define(eq=False)
+class Login:
+    """Checks the tokens of the clients at one address, and finds their permissions."""
+
+    authenticator: Authenticator
+    address: str
+    transport: Any = None
+    """The connection, which may have a certificate of the client."""
+
+    async def catch_up(self) -> None:
+        """Wait if this node may not know the newest tokens.  Raises Unavailable."""
+        engine = self.authenticator.engine
+        if not engine.is_current():
+            await engine.catch_up()
+
+    def engine(self, token: str) -> Guard:
+        """Return the engine with the permissions of ``token``.  Raises EtcdError and UringError."""
+        if not self.authenticator.engine.access.required:
+            return self.authenticator.anonymous.guard
+        if token:
+            return self.authenticator.authenticate(token, self.address).guard
+        routes = self.authenticator.authenticate_certificate(certificate_name(self.transport))
+        if routes is self.authenticator.anonymous:
+            raise errors.NO_USER
+        return routes.guard
+
+    def authenticate(self, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
+        """Check the password, which is a token, and return it.  Raises EtcdError and UringError."""
+        engine = self.authenticator.engine
+        if not engine.access.required:
+            raise errors.AUTH_NOT_ENABLED
+        if not request.name:
+            raise errors.NO_USER
+        try:
+            self.authenticator.authenticate(request.password, self.address)
+        except Unauthorized:
+            raise errors.WRONG_PASSWORD from None
+        return m.AuthenticateResponse(header(engine), request.password)
+
+
+async def status(engine: Engine, request: m.Empty) -> m.AuthStatusResponse:
+    access = engine.access
+    return m.AuthStatusResponse(header(engine), access.required, max(1, access.revision))

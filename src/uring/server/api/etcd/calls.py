@@ -1,0 +1,87 @@
+"""The calls of etcd's API, as both gRPC and JSON need them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import CancelledError
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import until_served
+from uring.core.etcd_protocol.encoding import Message
+from uring.errors import NoLeader
+from uring.server.api.etcd.auth import Login
+from uring.server.api.etcd.errors import NO_LEADER, translate
+from uring.server.api.etcd.method_table import Method
+from uring.server.api.etcd.ranges import LargeRange
+from uring.server.api.etcd.streams import Receiver, Stream
+
+ELECTION_SECONDS = 2.0
+"""The time for the election of a leader.  Clients that give up earlier use another node."""
+
+
+async def _catch_up(login: Login, method: Method) -> None:
+    """Wait for the newest tokens.  Those that this node knows suffice for calls about itself."""
+    engine = login.authenticator.engine
+    is_local = (
+        method.is_local and engine.is_member and engine.position().node_id in engine.members()
+    )
+    if not (is_local or method.is_public):
+        await login.catch_up()
+
+
+def _engine(login: Login, token: str, method: Method) -> Engine:
+    return login.authenticator.engine if method.is_public else login.engine(token)
+
+
+async def respond(
+    login: Login, token: str, method: Method, request: Any, is_waiting: Callable[[float], bool]
+) -> Message | LargeRange:
+    """Return the response to one request.  Raises EtcdError.
+
+    If there is no leader, nothing was done, and the call is repeated for a time, because clients of
+    etcd do not repeat writes.  ``is_waiting`` tells whether the client still wants the response
+    after a number of seconds.
+    """
+    clock = login.authenticator.clock
+    began = clock.seconds()
+    while True:
+        try:
+            await _catch_up(login, method)
+            if method.call is None:
+                return login.authenticate(request)
+            return await method.call(_engine(login, token, method), request)
+        except CancelledError:
+            raise  # the client has disconnected
+        except NoLeader as error:
+            if method.changes_members or clock.seconds() - began >= ELECTION_SECONDS:
+                raise translate(error) from None
+        except Exception as error:
+            raise translate(error) from None
+        await login.authenticator.engine.access.next_update()
+        if not is_waiting(clock.seconds() - began):
+            raise NO_LEADER
+
+
+async def open_stream(login: Login, token: str, method: Method, stream: Stream) -> Receiver:
+    """Start a call whose responses do not answer single requests.  Raises EtcdError."""
+    try:
+        catch_up = partial(_catch_up, login, method)
+        await until_served(login.authenticator.engine, catch_up, stream.needs_leader)
+        assert method.open is not None
+        return method.open(_engine(login, token, method), stream)
+    except CancelledError:
+        raise  # the client has disconnected
+    except Exception as error:
+        raise translate(error) from None
+
+
+def receive(receiver: Receiver, stream: Stream, request: Any) -> None:
+    """Pass a request to ``receiver``; an error ends the call."""
+    try:
+        receiver.received(request)
+    except Exception as error:
+        receiver.closed()
+        stream.end(translate(error))

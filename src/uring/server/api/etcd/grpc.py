@@ -1,0 +1,402 @@
+"""gRPC over HTTP/2, for the calls of etcd's API."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Coroutine, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from attrs import field, frozen
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
+from twisted.internet.task import deferLater
+from twisted.python.failure import Failure
+
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol.encoding import Message, decode_request, encode
+from uring.core.etcd_protocol.messages import Code, RangeRequest, RangeResponse, TxnResponse
+from uring.core.keyspace.commands import Range, RangeResult, Refused
+from uring.core.keyspace.limits import RANGE_BYTES_MAX
+from uring.errors import Conflict, NoLeader, UringError
+from uring.server.api.etcd.auth import Login
+from uring.server.api.etcd.calls import open_stream, receive, respond
+from uring.server.api.etcd.errors import TOO_LARGE, TOO_MANY_REQUESTS, EtcdError, translate
+from uring.server.api.etcd.grpc_messages import (
+    HEADERS,
+    NOT_GRPC,
+    OK,
+    PREFIX_BYTES,
+    decompress,
+    end_of_message,
+    error_trailers,
+    timeout_seconds,
+)
+from uring.server.api.etcd.http2_stream import Connection, Stream
+from uring.server.api.etcd.kv import SingleCommand, bounds, encode_found
+from uring.server.api.etcd.large_responses import encode_in_pieces, is_large
+from uring.server.api.etcd.method_table import BY_NAME, unsupported
+from uring.server.api.etcd.ranges import LargeRange
+from uring.server.api.etcd.streams import LOST_ELECTIONS, Receiver
+
+_RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
+_KEEP_ALIVE = BY_NAME[b"/etcdserverpb.Lease/LeaseKeepAlive"]
+REPEATS_MAX = 64
+"""The renewals of one lease that share a response."""
+
+
+@frozen
+class GrpcClient:
+    """The state that the calls of one connection share."""
+
+    login: Login
+    progress_seconds: float
+    large_ranges: DeferredLock = field(factory=DeferredLock)
+    """Held until the client has taken the response."""
+
+
+def _is_plain_get(request: RangeRequest) -> bool:
+    """Tell whether ``request`` reads one key of a client, without options."""
+    return request == RangeRequest(request.key) and request.key[:1] != b"\0"
+
+
+def _is_read(response: Message) -> bool:
+    """Tell whether ``response`` has keys, and the call has changed none."""
+    if isinstance(response, TxnResponse):
+        return all(part.response_range is not None for part in response.responses)
+    return isinstance(response, RangeResponse)
+
+
+class GrpcCall(Stream):
+    """A call by gRPC.  Implements :class:`uring.server.api.etcd.streams.Stream`."""
+
+    is_json = False
+    _headers = HEADERS
+    """The headers of the response, until they are sent."""
+    _waiting: Deferred[None] | None = None
+    """The work that is cancelled when the client disconnects."""
+    _is_requested = False
+    """Whether a request has arrived."""
+    _running = 0
+    """The number of requests without a response."""
+    _receiver: Receiver | None = None
+    _readable: Deferred[None] | None = None
+    """Fires when the client reads again, or has gone."""
+
+    def __init__(
+        self,
+        client: GrpcClient,
+        connection: Connection,
+        number: int,
+        headers: dict[bytes, bytes],
+    ) -> None:
+        super().__init__(connection, number)
+        self._client, self._login = client, client.login
+        self._metadata = headers
+        self.needs_leader = headers.get(b"hasleader") == b"true"
+        self._method = BY_NAME.get(headers.get(b":path", b""))
+        self._buffer = bytearray()
+        """The received part of an incomplete message."""
+        self._renewals: dict[int, deque[int]] = {}
+        """For each lease, the value of ``connection.reads`` at each unanswered request."""
+        self._is_opening = self._method is not None and self._method.open is not None
+        """Whether requests must wait for the receiver."""
+        if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
+            why = "this port supports only gRPC over HTTP/2; send JSON over HTTP/1.1"
+            self.write(NOT_GRPC, f"{why}\n".encode(), error_trailers(EtcdError(Code.UNKNOWN, why)))
+        elif self._method is None:
+            self.end(unsupported(headers.get(b":path", b"").decode("latin-1")))
+        elif self._is_opening:
+            self._start(self._open())
+
+    @property
+    def progress_seconds(self) -> float:
+        return self._client.progress_seconds
+
+    @property
+    def _token(self) -> str:
+        token = self._metadata.get(b"token") or self._metadata.get(b"authorization", b"")
+        return token.decode("latin-1")
+
+    # -- requests --------------------------------------------------------------------------------
+
+    def received(self, data: bytes) -> None:
+        if self.is_ended:
+            return
+        try:
+            if not (self._buffer or self._is_opening) and len(data) == end_of_message(
+                data
+            ):  # most requests
+                self._handle(data)
+            else:
+                self._collect(data)
+        except Exception as error:
+            self.end(translate(error))
+            self.closed()
+        if self.is_received and not (self._running or self._receiver or self.is_ended):
+            self.end()
+
+    def _collect(self, data: bytes) -> None:
+        """Handle the messages that are complete with ``data``."""
+        buffer, connection = self._buffer, self.connection
+        buffer += data
+        connection.incomplete += len(data)
+        if connection.incomplete > connection.limits.backlog_bytes:
+            raise TOO_MANY_REQUESTS
+        while len(buffer) >= PREFIX_BYTES and not (self._is_opening or self.is_ended):
+            end = end_of_message(buffer)
+            if end > connection.limits.message_bytes:
+                raise TOO_LARGE
+            if len(buffer) < end:
+                break
+            message = bytes(buffer[:end])
+            self._forget(end)
+            self._handle(message)
+
+    def _forget(self, size: int) -> None:
+        """Remove data from the buffer."""
+        self.connection.incomplete -= size
+        del self._buffer[:size]
+
+    def _handle(self, message: bytes) -> None:
+        """Handle a complete message."""
+        assert self._method is not None
+        if message[0]:
+            encoding = self._metadata.get(b"grpc-encoding", b"")
+            message = decompress(message, encoding, self.connection.limits.message_bytes)
+        request: Any = decode_request(self._method.request, message, PREFIX_BYTES)
+        if self._is_requested and not self._method.is_stream:
+            raise EtcdError(Code.UNIMPLEMENTED, "this call accepts only one request")
+        self._is_requested = True
+        if self._method.open is not None:
+            assert self._receiver is not None
+            receive(self._receiver, self, request)
+            return
+        self._check_unsent()
+        call = self._method.call
+        is_current = self._login.authenticator.engine.is_current
+        if isinstance(call, SingleCommand) and call.is_plain(request) and is_current():
+            self._submit(call, request)
+        elif self._method is _RANGE and _is_plain_get(request) and is_current():
+            self._get(request)
+        elif self._method is _KEEP_ALIVE and request.ID not in self._renewals:
+            self._start(self._keep_alive(request))
+        elif self._method is _KEEP_ALIVE and len(self._renewals[request.ID]) <= REPEATS_MAX:
+            self._renewals[request.ID].append(self.connection.reads)
+            if not is_current(LOST_ELECTIONS):
+                # Without a leader this ends the stream, while another node can still renew.
+                self._start(self._login.catch_up())
+        else:
+            self._start(self._respond(request))
+
+    def _submit(self, call: SingleCommand, request: Any) -> None:
+        """Do the same as :meth:`_respond`, in half the time."""
+        engine, command = self._login.engine(self._token), call.command(request)
+        self._running += 1
+        self.connection.running += 1
+        engine.submit((command,), partial(self._answer, call, engine, request))
+
+    def _answer(
+        self, call: SingleCommand, engine: Engine, request: Any, results: Sequence[Any]
+    ) -> None:
+        (result,) = results
+        try:
+            if isinstance(result, (Refused, Conflict, NoLeader)):
+                # Nothing was done.  This waits for a leader, or finds the exact reason.
+                if not self.is_ended:
+                    self._start(self._respond(request))
+            elif isinstance(result, UringError):
+                raise result
+            else:
+                self._write(encode(call.response(engine, request, result)), OK)
+        except Exception as error:
+            self.end(translate(error))
+        self._finished(None)
+        self.connection.flush_if_idle()
+
+    def _get(self, request: RangeRequest) -> None:
+        """Do the same as :meth:`_respond`, in a third of the time."""
+        engine, query = self._login.engine(self._token), Range(*bounds(request.key, b""))
+        self._running += 1
+        self.connection.running += 1
+        engine.query((query,), partial(self._found, engine, request))
+
+    def _found(self, engine: Engine, request: RangeRequest, results: Sequence[Any]) -> None:
+        (result,) = results
+        try:
+            if type(result) is RangeResult:
+                self._check_unsent()
+                self._write(encode_found(engine, result), OK)
+            elif isinstance(result, UringError) and not isinstance(result, NoLeader):
+                raise result
+            elif not self.is_ended:  # this waits for a leader, or finds the exact reason
+                self._start(self._respond(request))
+        except Exception as error:
+            self.end(translate(error))
+        self._finished(None)
+        self.connection.flush_if_idle()
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        self._running += 1
+        self.connection.running += 1
+        if self._is_opening or (self._method is not None and self._method.waits):
+            self._waiting = Deferred.fromCoroutine(work).addBoth(self._finished)
+        else:
+            self._run(None, work)
+
+    def _run(self, result: object, work: Coroutine[Any, Any, None]) -> None:
+        """Continue ``work`` until it waits for a Deferred, or ends.
+
+        This takes half as long as Deferred.fromCoroutine(), but the work cannot be cancelled.
+        """
+        try:
+            if isinstance(result, Failure):
+                waiting = result.throwExceptionIntoGenerator(work)
+            else:
+                waiting = work.send(None)  # the coroutine gets the result from the Deferred itself
+        except StopIteration:
+            self._finished(None)
+        except Exception as error:
+            self.end(translate(error))
+            self._finished(None)
+        else:
+            waiting.addBoth(self._run, work)
+
+    def _finished(self, result: object) -> None:
+        self._running -= 1
+        self.connection.running -= 1
+        if self.is_received and not (self.is_ended or self._running or self._receiver):
+            self.end()
+
+    async def _keep_alive(self, request: Any) -> None:
+        """Renew a lease.  One renewal answers all requests that have arrived before it began.
+
+        etcd's client repeats a renewal twice a second until it is answered.  After a fail-over,
+        the repetitions of a large fleet would delay the answers further and further.
+        """
+        waiting = self._renewals[request.ID] = deque([self.connection.reads])
+        while waiting and not self.is_ended:
+            began = self.connection.reads
+            response = await respond(
+                self._login, self._token, _KEEP_ALIVE, request, self._is_waiting
+            )
+            assert not isinstance(response, LargeRange)
+            while waiting and waiting[0] <= began:
+                waiting.popleft()
+                self.send(response)
+        del self._renewals[request.ID]
+
+    async def _respond(self, request: Any) -> None:
+        assert self._method is not None
+        try:
+            response = await respond(
+                self._login, self._token, self._method, request, self._is_waiting
+            )
+            if isinstance(response, LargeRange):
+                await self._send_range(response)
+                return
+            pieces = await self._encode(response)
+            if _is_read(response):  # others have taken effect
+                self._check_unsent()
+        except EtcdError as error:
+            self.end(error)
+        else:
+            await self._send_pieces(pieces, b"" if self._method.is_stream else OK)
+
+    async def _send_range(self, large: LargeRange) -> None:
+        if self._client.large_ranges.locked:
+            large.first = None
+        async with self._client.large_ranges:
+            with suppress(CancelledError):  # the client has gone
+                pieces = await self._encode(await large.read(lambda: not self.is_ended))
+                await self._send_pieces(pieces, OK, is_paced=True)
+
+    async def _encode(self, response: Message) -> list[bytes]:
+        if not is_large(response):
+            return [encode(response)]
+        return await encode_in_pieces(response, self._login.authenticator.clock, as_json=False)
+
+    async def _send_pieces(
+        self, pieces: list[bytes], trailers: bytes, is_paced: bool = False
+    ) -> None:
+        """Send a message.  A paced one does not count as unsent, and ends when it was taken."""
+        headers, self._headers = self._headers, b""
+        pieces[0] = b"\0%b%b" % (sum(map(len, pieces)).to_bytes(4), pieces[0])
+        pieces.reverse()
+        while len(pieces) > 1 and not self.is_ended:
+            self.write(headers, pieces.pop())
+            headers = b""
+            if self.full and is_paced:
+                self._readable = Deferred()
+                await self._readable
+            elif not self.full:  # otherwise the next piece only joins a queue
+                await deferLater(self._login.authenticator.clock, 0)
+        self.write(headers, pieces[0], trailers)
+
+    def _check_unsent(self) -> None:
+        """Raise an error if the client reads too slowly.  One large response is always allowed."""
+        connection = self.connection
+        if connection.unsent > connection.limits.backlog_bytes + RANGE_BYTES_MAX:
+            raise TOO_MANY_REQUESTS
+
+    def _is_waiting(self, waited: float) -> bool:
+        """Tell whether the client wants a response ``waited`` seconds after its request."""
+        return not self.is_ended and waited < timeout_seconds(
+            self._metadata.get(b"grpc-timeout", b"")
+        )
+
+    async def _open(self) -> None:
+        assert self._method is not None
+        try:
+            self._receiver = await open_stream(self._login, self._token, self._method, self)
+        except EtcdError as error:
+            self.end(error)
+        else:
+            self._is_opening, self._waiting = False, None
+            self.received(b"")  # handle the requests that have come meanwhile
+
+    # -- responses -------------------------------------------------------------------------------
+
+    def send(self, response: Message) -> None:
+        self.send_encoded(encode(response))
+
+    def send_encoded(self, response: bytes) -> None:
+        if self._headers:
+            self._write(response, b"")
+        else:
+            self.write_data(len(response).to_bytes(PREFIX_BYTES) + response)
+
+    def send_pieces(self, pieces: Sequence[bytes]) -> None:
+        headers, self._headers = self._headers, b""
+        self.write(headers, sum(map(len, pieces)).to_bytes(PREFIX_BYTES))
+        for piece in pieces:
+            self.write(b"", piece)
+
+    def _write(self, message: bytes, trailers: bytes) -> None:
+        headers, self._headers = self._headers, b""
+        self.write(headers, len(message).to_bytes(PREFIX_BYTES) + message, trailers)
+
+    def end(self, error: EtcdError | None = None) -> None:
+        headers, self._headers = self._headers, b""
+        self._forget(len(self._buffer))
+        # Without a message, the headers and the trailers are one block.
+        self.write(b"", b"", headers + (OK if error is None else error_trailers(error)))
+
+    def resumed(self) -> None:
+        if self._receiver is not None:
+            self._receiver.resumed()
+        self._continue_sending()
+
+    def _continue_sending(self) -> None:
+        readable, self._readable = self._readable, None
+        if readable is not None:
+            readable.callback(None)
+
+    def closed(self) -> None:
+        receiver, self._receiver = self._receiver, None
+        self._forget(len(self._buffer))
+        if receiver is not None:
+            receiver.closed()
+        if self._waiting is not None:
+            self._waiting.cancel()
+        self._continue_sending()

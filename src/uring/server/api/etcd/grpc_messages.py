@@ -1,0 +1,63 @@
+"""gRPC's wire format: headers, trailers, and the prefix and compression of messages."""
+
+from __future__ import annotations
+
+import math
+import zlib
+from urllib.parse import quote
+
+from hpack.hpack import encode_integer
+
+from uring.core.etcd_protocol.messages import Code
+from uring.server.api.etcd.errors import TOO_LARGE, EtcdError
+
+PREFIX_BYTES = 5
+"""The size of the prefix of a message: one byte for its compression, and four for its length."""
+_UNITS = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
+"""The units of the header grpc-timeout in seconds."""
+_WINDOW_BITS = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
+
+
+def end_of_message(data: bytes | bytearray) -> int:
+    """Return the size of the message at the beginning of ``data``, with its prefix."""
+    return PREFIX_BYTES + int.from_bytes(data[1:PREFIX_BYTES])
+
+
+def timeout_seconds(timeout: bytes) -> float:
+    """Return the value of the header grpc-timeout, which may be missing."""
+    if not timeout[:-1].isdigit():
+        return math.inf
+    return int(timeout[:-1]) * _UNITS.get(timeout[-1:], math.inf)
+
+
+def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
+    """Return a compressed message as if it had been sent plainly.  Raises EtcdError."""
+    if encoding not in _WINDOW_BITS:
+        raise EtcdError(Code.UNIMPLEMENTED, "only gzip and deflate are supported for compression")
+    decompressor = zlib.decompressobj(_WINDOW_BITS[encoding])
+    try:
+        data = decompressor.decompress(message[PREFIX_BYTES:], size_max + 1)
+    except zlib.error as problem:
+        raise EtcdError(Code.INTERNAL, f"the message cannot be decompressed: {problem}") from None
+    if len(data) > size_max:
+        raise TOO_LARGE
+    if not decompressor.eof:
+        raise EtcdError(Code.INTERNAL, "the compressed message is incomplete")
+    return b"\0%b%b" % (len(data).to_bytes(4), data)
+
+
+def _literal(name: bytes, value: bytes) -> bytes:
+    """Encode a header without the client's compression table, so that the result can be reused."""
+    sizes = (encode_integer(len(text), 7) for text in (name, value))
+    return b"\0" + b"".join(size + text for size, text in zip(sizes, (name, value), strict=True))
+
+
+HEADERS = b"\x88" + _literal(b"content-type", b"application/grpc")  # 0x88 is ":status: 200"
+NOT_GRPC = _literal(b":status", b"415") + _literal(b"content-type", b"text/plain")
+"""The headers for other clients of HTTP/2, which would take the status 200 for a success."""
+OK = _literal(b"grpc-status", b"0")
+
+
+def error_trailers(error: EtcdError) -> bytes:
+    message = quote(str(error), safe=" !\"#$&'()*+,/:;<=>?@[\\]^`{|}").encode()
+    return _literal(b"grpc-status", b"%d" % error.code) + _literal(b"grpc-message", message)

@@ -1,0 +1,399 @@
+"""HTTP/2 (RFC 9113) for servers of gRPC.
+
+twisted.web cannot send trailers, which gRPC needs.  A framing for this one purpose serves several
+times as many calls as the library h2.  Only the compression of headers comes from a library.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import Any, ClassVar
+
+from twisted.internet.interfaces import IDelayedCall, IPushProducer
+from twisted.internet.protocol import Protocol, connectionDone
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from uring.core.etcd_protocol import http2_frames as h2
+from uring.core.etcd_protocol.http2_frames import Http2Error, Kind, Reason, frame, without_padding
+from uring.request_handlers.client_limits import Limits
+from uring.server.api.etcd.http2_headers import HeaderDecoder, Headers
+from uring.server.api.etcd.http2_stream import Connection, Stream
+from uring.server.api.site import UringSite
+from uring.utils.reactor.sockets import write_now
+
+TURN_BYTES = 4 << 20
+"""The data of large responses that is passed to the socket at once, which copies it twice."""
+EMPTY_FRAMES_MAX = 8
+"""Empty frames in one block of headers."""
+HEADER_TABLE_SIZE = 1
+NO_TABLE = b"\x20"
+"""Reduces the client's compression table, which responses do not use, to the size 0.  A client
+that has limited its table expects this (RFC 7541, 4.2)."""
+PONG_SECONDS = 0.1
+"""The least time between two answers to pings.  Clients of gRPC send the next ping, which measures
+the bandwidth, with the first response after each answer."""
+
+
+@implementer(IPushProducer)
+class Http2Protocol(Protocol):
+    """The connection of one client.  :class:`Connection` describes its public attributes."""
+
+    transport: Any
+
+    def __init__(
+        self,
+        site: UringSite,
+        make_stream: Callable[[Connection, int, Headers], Stream],
+    ) -> None:
+        self.site = site
+        self.limits: Limits = site.limits
+        self.is_paused = False
+        self.window = self.initial_window = 65_535
+        self.allowance = TURN_BYTES
+        self.unsent = self.incomplete = self.running = self.reads = 0
+        self.table_update = b""
+        self._make_stream = make_stream
+        self._streams: dict[int, Stream] = {}
+        self._last = 0
+        """The number of the newest stream."""
+        self._buffer = b""
+        self._is_queued = False
+        """Whether the received data waits for this client's turn."""
+        self._is_greeted = False
+        self._is_closing = False
+        self._out: list[bytes] = []
+        """The data that is sent together at the end of this reactor iteration."""
+        self._data: list[bytes] = []
+        self._data_number = self._data_size = 0
+        """The parts, the stream and the size of a frame that follows, and may still grow."""
+        self._empty_frames = 0
+        self._headers: tuple[int, int, bytes] | None = None
+        """The stream, the flags and the first part of headers that a CONTINUATION must complete."""
+        self._decoder = HeaderDecoder()
+        self._taken = 0
+        self._heard = site.clock.seconds()
+        self._is_pinged = False
+        self._pongs: list[bytes] = []
+        """The answers to pings that are sent together by :attr:`_pong_call`."""
+        self._pong_call: IDelayedCall | None = None
+        self._next_pong = 0.0
+
+    def connectionMade(self) -> None:
+        self.transport.registerProducer(self, True)
+        self.site.channels.add(self)  # type: ignore[arg-type] # it only needs the same methods
+        settings = ((h2.MAX_STREAMS, self.limits.in_flight), (h2.INITIAL_WINDOW, h2.WINDOW_BYTES))
+        payload = b"".join(h2.SETTING.pack(*setting) for setting in settings)
+        more = h2.NUMBER.pack(h2.WINDOW_BYTES - 65_535)
+        self.write(frame(Kind.SETTINGS, 0, 0, payload) + frame(Kind.WINDOW_UPDATE, 0, 0, more))
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self.connected = 0
+        self.site.channels.discard(self)  # type: ignore[arg-type]
+        if self._pong_call is not None:
+            self._pong_call.cancel()
+        streams, self._streams = list(self._streams.values()), {}
+        for stream in streams:
+            stream.drop()
+            stream.closed()
+
+    def forget(self, stream: Stream) -> None:
+        self._streams.pop(stream.number, None)
+
+    # -- out -------------------------------------------------------------------------------------
+
+    def write(self, data: bytes) -> None:
+        if self._data:
+            self._end_frame()
+        elif not self._out:
+            self.site.websockets.flush_later(self)
+        self._out.append(data)
+
+    def write_data(self, number: int, data: bytes) -> None:
+        if not self._data:
+            if not self._out:
+                self.site.websockets.flush_later(self)
+        elif number != self._data_number or self._data_size + len(data) > h2.FRAME_BYTES:
+            self._end_frame()
+        self._data.append(data)
+        self._data_number = number
+        self._data_size += len(data)
+
+    def _end_frame(self) -> None:
+        self._out.append(frame(Kind.DATA, 0, self._data_number, b"".join(self._data)))
+        self._data, self._data_size = [], 0
+
+    def flush_if_idle(self) -> None:
+        if not self.running:
+            self._flush()
+
+    def _flush(self) -> None:
+        if self._data:
+            self._end_frame()
+        out, self._out = self._out, []
+        if self.connected and out:
+            write_now(self.transport, b"".join(out))
+            self._renew_allowance()
+
+    def _renew_allowance(self) -> None:
+        if not (self.is_paused or self._is_closing):
+            was_used_up, self.allowance = self.allowance <= 0, TURN_BYTES
+            if was_used_up:
+                self._send_more(list(self._streams.values()))
+
+    def pauseProducing(self) -> None:
+        """Stop reading requests, because the client does not read its responses."""
+        self.is_paused = True
+        self._regulate()
+
+    def resumeProducing(self) -> None:
+        self.is_paused = False
+        self._regulate()
+        self._renew_allowance()
+        for stream in list(self._streams.values()):
+            if not stream.full:
+                stream.resumed()
+
+    def stopProducing(self) -> None:
+        """Do nothing; connectionLost follows."""
+
+    def _regulate(self) -> None:
+        if self.is_paused or self._is_queued:
+            self.transport.pauseProducing()
+        else:
+            self.transport.resumeProducing()
+
+    def loseConnection(self) -> None:
+        """Tell the client that the node accepts no more requests, and close the connection."""
+        self._close(Reason.NO_ERROR, "")
+
+    def _close(self, code: Reason, reason: str) -> None:
+        if not self._is_closing:
+            self._is_closing = True
+            payload = h2.NUMBER.pack(self._last) + h2.NUMBER.pack(code) + reason.encode()
+            self.write(frame(Kind.GOAWAY, 0, 0, payload))
+            self._flush()
+            self.transport.unregisterProducer()  # with TLS, the connection would wait for this
+            self.transport.loseConnection()
+
+    # -- time ------------------------------------------------------------------------------------
+
+    def check(self, now: float, limits: Limits) -> None:
+        """Close the connection if the client is idle, or does not answer a ping."""
+        silent = now - self._heard
+        if self._is_closing or (self._is_pinged and silent >= 2 * limits.ping_seconds):
+            self.transport.abortConnection()
+        elif not self._streams and silent >= limits.idle_seconds:
+            self._close(Reason.NO_ERROR, "idle")
+        elif self._streams and silent >= limits.ping_seconds and not self._is_pinged:
+            self._is_pinged = True
+            self.write(frame(Kind.PING, 0, 0, bytes(8)))
+
+    # -- in --------------------------------------------------------------------------------------
+
+    def dataReceived(self, data: bytes) -> None:
+        self._heard, self._is_pinged = self.site.now, False
+        self._buffer += data
+        self.reads += 1
+        if not self._is_queued:
+            self._handle(True)
+
+    def _handle(self, is_new: bool) -> None:
+        """Handle the received frames until the turn of this client is over."""
+        turns = self.site.turns
+        if self._is_closing:
+            self._buffer = b""
+            return
+        if not turns.enter():
+            self._queue(is_new)
+            return
+        try:
+            is_over = self._parse()
+        except Http2Error as error:
+            is_over = False
+            self._close(error.code, str(error))
+        finally:
+            turns.leave()
+        if is_over:
+            self._queue(False)
+
+    def _queue(self, is_new: bool) -> None:
+        self._is_queued = True
+        self._regulate()
+        self.site.turns.later(self._have_turn, is_new)
+
+    def _have_turn(self) -> None:
+        self._is_queued = False
+        if self.connected:
+            self._regulate()
+            self._handle(False)
+
+    def _parse(self) -> bool:
+        """Handle complete frames.  Return whether further ones must wait for the next turn."""
+        data, position, turns = self._buffer, 0, self.site.turns
+        if not self._is_greeted:
+            if len(data) < len(h2.PREFACE):
+                return False
+            if not data.startswith(h2.PREFACE):
+                raise Http2Error(Reason.PROTOCOL_ERROR, "this is not HTTP/2")
+            self._is_greeted, position = True, len(h2.PREFACE)
+        received, handlers = len(data), self._HANDLERS
+        try:
+            while position + h2.HEAD_BYTES <= received:
+                high, low, kind, flags, number = h2.HEAD.unpack_from(data, position)
+                start, size = position + h2.HEAD_BYTES, high << 8 | low
+                if size > h2.FRAME_BYTES:
+                    raise Http2Error(Reason.FRAME_SIZE_ERROR, "the frame is too large")
+                if start + size > received:
+                    break
+                position = start + size
+                number &= h2.NUMBER_MAX
+                if self._headers is not None:
+                    self._check_continuation(kind, number, self._headers[0])
+                if kind in handlers:  # others are extensions, which are ignored
+                    handlers[kind](self, flags, number, data[start:position])
+                if position < received and turns.is_over:
+                    return True
+        except (struct.error, IndexError):
+            raise Http2Error(Reason.FRAME_SIZE_ERROR, "the frame has a wrong size") from None
+        finally:
+            self._buffer = data[position:]
+        return False
+
+    def _check_continuation(self, kind: int, number: int, expected: int) -> None:
+        if kind != Kind.CONTINUATION or number != expected:
+            raise Http2Error(Reason.PROTOCOL_ERROR, "headers are interrupted by another frame")
+
+    def _on_headers(self, flags: int, number: int, payload: bytes) -> None:
+        if flags & h2.PADDED:
+            payload = without_padding(payload)
+        if flags & h2.WITH_PRIORITY:
+            payload = payload[5:]
+        if not flags & h2.END_HEADERS:
+            self._headers = (number, flags, payload)
+            return
+        self._empty_frames = 0
+        # They are decoded even if they are not used, because they may change the table.
+        headers = self._decoder.decode(payload)
+        if number in self._streams:  # these are trailers
+            self._on_data(h2.END_STREAM, number, b"")
+        elif number <= self._last or number % 2 == 0:
+            raise Http2Error(Reason.PROTOCOL_ERROR, "the number of the stream is wrong")
+        else:
+            self._last = number
+            if max(len(self._streams), self.running) >= self.limits.in_flight:
+                self.write(frame(Kind.RST_STREAM, 0, number, h2.NUMBER.pack(Reason.REFUSED_STREAM)))
+                return
+            stream = self._make_stream(self, number, headers)
+            if not stream.is_ended:  # it may have been refused already
+                self._streams[number] = stream
+                if flags & h2.END_STREAM:
+                    self._on_data(h2.END_STREAM, number, b"")
+
+    def _on_continuation(self, flags: int, number: int, payload: bytes) -> None:
+        if self._headers is None:
+            raise Http2Error(Reason.PROTOCOL_ERROR, "there are no headers to continue")
+        _, first_flags, begun = self._headers
+        self._headers = None
+        self._empty_frames += not payload
+        if self._empty_frames > EMPTY_FRAMES_MAX:
+            raise Http2Error(Reason.PROTOCOL_ERROR, "the headers have too many empty frames")
+        if len(begun) + len(payload) > h2.HEADER_BYTES_MAX:
+            raise Http2Error(Reason.ENHANCE_YOUR_CALM, "the headers are too long")
+        self._on_headers(
+            flags & h2.END_HEADERS | first_flags & h2.END_STREAM, number, begun + payload
+        )
+
+    def _on_data(self, flags: int, number: int, payload: bytes) -> None:
+        if number > self._last or not number:
+            raise Http2Error(Reason.PROTOCOL_ERROR, "data for a stream that does not exist")
+        size = len(payload)
+        self._taken += size
+        if self._taken > h2.UPDATE_BYTES:
+            self.write(frame(Kind.WINDOW_UPDATE, 0, 0, h2.NUMBER.pack(self._taken)))
+            self._taken = 0
+        stream = self._streams.get(number)
+        if stream is not None:
+            if flags & h2.END_STREAM:
+                stream.is_received = True
+            else:
+                stream.open_window(size)
+            stream.received(without_padding(payload) if flags & h2.PADDED else payload)
+
+    def _on_reset(self, flags: int, number: int, payload: bytes) -> None:
+        stream = self._streams.pop(number, None)
+        if stream is not None:
+            stream.drop()
+            stream.closed()
+
+    def _on_settings(self, flags: int, number: int, payload: bytes) -> None:
+        if flags & h2.ACK:
+            return
+        for name, value in h2.SETTING.iter_unpack(payload):
+            if name == h2.INITIAL_WINDOW:
+                change, self.initial_window = value - self.initial_window, value
+                for stream in self._streams.values():
+                    stream.window += change
+                self._check_window(value)
+            elif name == HEADER_TABLE_SIZE:
+                self.table_update = NO_TABLE
+        self.write(frame(Kind.SETTINGS, h2.ACK, 0))
+        self._send_more(list(self._streams.values()))
+
+    def _on_ping(self, flags: int, number: int, payload: bytes) -> None:
+        if not flags & h2.ACK:
+            self._pongs.append(frame(Kind.PING, h2.ACK, 0, payload))
+            wait = self._next_pong - self.site.clock.seconds()
+            if wait <= 0:
+                self._answer_pings()
+            elif self._pong_call is None:
+                self._pong_call = self.site.clock.callLater(wait, self._answer_pings)
+
+    def _answer_pings(self) -> None:
+        if self._pong_call is not None and self._pong_call.active():
+            self._pong_call.cancel()
+        self._pong_call, self._next_pong = None, self.site.clock.seconds() + PONG_SECONDS
+        pongs, self._pongs = self._pongs, []
+        self.write(b"".join(pongs))
+
+    def _on_window_update(self, flags: int, number: int, payload: bytes) -> None:
+        (more,) = h2.NUMBER.unpack(payload)
+        if not number:
+            self.window += more
+            self._check_window(self.window)
+            if self.unsent:
+                self._send_more(list(self._streams.values()))
+        elif number in self._streams:
+            stream = self._streams[number]
+            stream.window += more
+            self._check_window(stream.window)
+            self._send_more([stream])
+
+    def _check_window(self, window: int) -> None:
+        if window > h2.NUMBER_MAX:
+            raise Http2Error(Reason.FLOW_CONTROL_ERROR, "the window is too large")
+
+    def _send_more(self, streams: list[Stream]) -> None:
+        """Send data that has waited for a window."""
+        for stream in streams:
+            if self.window <= 0:
+                return
+            if stream._unsent:
+                stream.send_more()
+                if not stream.full:
+                    stream.resumed()
+
+    def _on_push(self, flags: int, number: int, payload: bytes) -> None:
+        raise Http2Error(Reason.PROTOCOL_ERROR, "clients cannot push")
+
+    _HANDLERS: ClassVar[dict[int, Callable[[Http2Protocol, int, int, bytes], None]]] = {
+        Kind.DATA: _on_data,
+        Kind.HEADERS: _on_headers,
+        Kind.RST_STREAM: _on_reset,
+        Kind.SETTINGS: _on_settings,
+        Kind.PUSH_PROMISE: _on_push,
+        Kind.PING: _on_ping,
+        Kind.WINDOW_UPDATE: _on_window_update,
+        Kind.CONTINUATION: _on_continuation,
+    }

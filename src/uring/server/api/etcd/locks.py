@@ -1,0 +1,259 @@
+"""etcd's services Lock and Election.
+
+Each client has a key under the common name, attached to its lease.  The client with the oldest key
+holds the lock, or is the leader.  The keys are those of etcd's client libraries.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from attrs import define, field
+from twisted.internet.defer import CancelledError, Deferred
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, until_served, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.keyspace.commands import Compare, DeleteRange, Grant, Put, Range, Txn
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import KeyValue
+from uring.core.recipes.locks import etcd_lock_key
+from uring.core.watch import Notification, Sink, Subscription, Watch
+from uring.errors import UringError
+from uring.server.api.etcd import errors
+from uring.server.api.etcd.errors import EtcdError, translate
+from uring.server.api.etcd.kv import bounds, change, check_size, to_kv, to_put
+from uring.server.api.etcd.response_header import header
+from uring.server.api.etcd.streams import Stream
+
+TTL_MS = 60_000
+"""The time to live of the lease for clients that have none.  Nobody renews it."""
+
+
+@define(eq=False)
+class Turn:
+    """The key that one call of Lock or Campaign has in the queue.
+
+    A client that gives up on a call repeats it with the same lease, and so with the same key,
+    perhaps at another node.  The two calls can reach the log in any order.  Therefore, a call that
+    finds the key claims it by storing it again, and a call that fails deletes the key only if it
+    has created the key and no other call has claimed it.  A call that is cancelled claims nothing.
+    """
+
+    _engine: Engine
+    _put: Put
+    _idempotency_key: str = field(default="", init=False)
+    """That of a creation whose outcome is not known yet; otherwise empty."""
+    _created: int = field(default=0, init=False)
+    """The revision at which this call has created the key, 0 if it has not."""
+
+    async def enter(self) -> None:
+        """Create the key, or else claim it.  Raises EtcdError and UringError."""
+        claim = Txn((Compare(self._put.key, "create", ">", 0),), (self._put,))
+        while True:
+            await until_served(self._engine, self._create)
+            if self._created:
+                return
+            (claimed,) = await until_served(self._engine, partial(change, self._engine, claim))
+            if claimed.succeeded:
+                return
+
+    async def withdraw(self) -> None:
+        """Delete the key if it is only this call's.  After an error, it ends with its lease."""
+        with suppress(EtcdError, UringError):
+            if self._idempotency_key:
+                await until_served(self._engine, self._create)
+            if self._created:
+                key = self._put.key
+                delete = Txn((Compare(key, "mod", "=", self._created),), (DeleteRange(key),))
+                await until_served(self._engine, partial(change, self._engine, delete))
+
+    async def _create(self) -> None:
+        """Create the key unless it exists, or learn the outcome of the last attempt to do so."""
+        earlier = self._idempotency_key
+        self._idempotency_key = earlier or secrets.token_hex(16)
+        create = Txn((Compare(self._put.key, "create", "=", 0),), (self._put,))
+        try:
+            (result,) = await change(self._engine, create, self._idempotency_key)
+        except (EtcdError, UringError) as error:
+            if isinstance(error, EtcdError) or error.definite:
+                self._idempotency_key = earlier
+            raise
+        self._idempotency_key, self._created = "", result.revision if result.succeeded else 0
+
+
+@define(eq=False)
+class NextChange(Sink):
+    """Waits for the next change of keys with a prefix."""
+
+    full: bool = field(default=False, init=False)
+    happened: Deferred[None] = field(factory=Deferred, init=False)
+
+    @classmethod
+    async def wait(cls, engine: Engine, prefix: bytes, revision: int) -> None:
+        """Return after the first change that is newer than ``revision``."""
+        sink = cls()
+        subscription: Subscription = engine.watch(Watch(prefix=prefix, start=revision + 1), sink)
+        try:
+            await sink.happened
+        finally:
+            subscription.close()
+
+    def on_events(self, batch: Sequence[Notification]) -> None:
+        if not self.happened.called:
+            self.happened.callback(None)
+
+    def ended(self, error: UringError, resume: int | None) -> None:
+        if not self.happened.called:
+            self.happened.errback(error)
+
+
+async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.LeaderKey:
+    """Return the key of this client as soon as it is the oldest one under ``name``.
+
+    If the call fails before, or the client disconnects, its turn is withdrawn.
+    """
+    if not lease:
+        (granted,) = await until_served(engine, partial(write, engine, Grant(TTL_MS)))
+        lease = granted.id
+    folder, _ = bounds(name + b"/", b"")
+    key = etcd_lock_key(folder[:-1], lease)
+    turn = Turn(engine, to_put(m.PutRequest(key[1:], value, lease)))
+    try:
+        await turn.enter()
+        created = await until_served(engine, partial(_until_oldest, engine, folder, key))
+    except Exception:
+        Deferred.fromCoroutine(turn.withdraw())
+        raise
+    return m.LeaderKey(name, key[1:], created, lease)
+
+
+async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
+    """Return the revision that created ``key`` when there is no older key in ``folder``."""
+    while True:
+        (own,) = await read(engine, Range(key))
+        if not own.items:
+            raise errors.LEASE_NOT_FOUND  # it has ended in the meantime, and the key with it
+        created = own.items[0].create_revision
+        older = Range(
+            folder,
+            after(folder),
+            limit=1,
+            sort="create",
+            descending=True,
+            keys_only=True,
+            create=(0, created - 1),
+        )
+        (found,) = await read(engine, older)
+        check_size(found, older)
+        if not found.items:
+            return created
+        await NextChange.wait(engine, found.items[0].name, found.revision)
+
+
+# -- locks -----------------------------------------------------------------------------------------
+
+
+async def lock(engine: Engine, request: m.LockRequest) -> m.LockResponse:
+    mine = await _acquire(engine, request.name, request.lease, b"")
+    return m.LockResponse(header(engine), mine.key)
+
+
+async def unlock(engine: Engine, request: m.UnlockRequest) -> m.Response:
+    (deleted,) = await change(engine, DeleteRange(*bounds(request.key, b"")))
+    return m.Response(header(engine, deleted.revision))
+
+
+# -- elections -------------------------------------------------------------------------------------
+
+
+async def campaign(engine: Engine, request: m.CampaignRequest) -> m.CampaignResponse:
+    mine = await _acquire(engine, request.name, request.lease, request.value)
+    return m.CampaignResponse(header(engine), mine)
+
+
+async def proclaim(engine: Engine, request: m.ProclaimRequest) -> m.Response:
+    """Change the value of the leader."""
+    leader = request.leader or m.LeaderKey()
+    put = to_put(m.PutRequest(leader.key, request.value, leader.lease))
+    (result,) = await change(engine, Txn((Compare(put.key, "create", "=", leader.rev),), (put,)))
+    if not result.succeeded:
+        raise errors.NOT_LEADER
+    return m.Response(header(engine, result.revision))
+
+
+async def resign(engine: Engine, request: m.ResignRequest) -> m.Response:
+    leader = request.leader or m.LeaderKey()
+    key, _ = bounds(leader.key, b"")
+    resigning = Txn((Compare(key, "create", "=", leader.rev),), (DeleteRange(key),))
+    (result,) = await change(engine, resigning)
+    return m.Response(header(engine, result.revision))
+
+
+async def leader(engine: Engine, request: m.LeaderRequest) -> m.LeaderResponse:
+    found, _ = await _find_leader(engine, request.name)
+    if found is None:
+        raise errors.NO_ELECTED_LEADER
+    return m.LeaderResponse(header(engine), to_kv(found))
+
+
+async def _find_leader(engine: Engine, name: bytes) -> tuple[KeyValue | None, int]:
+    """Return the key of the leader, None if there is none, and the revision."""
+    folder, _ = bounds(name + b"/", b"")
+    query = Range(folder, after(folder), limit=1, sort="create")
+    (found,) = await read(engine, query)
+    check_size(found, query)
+    return found.items[0] if found.items else None, found.revision
+
+
+@define(eq=False)
+class LeaderStream:
+    """Sends the leader of an election, and sends it again when it or its value changes."""
+
+    engine: Engine
+    stream: Stream
+    _last: KeyValue | None = field(default=None, init=False)
+    """The leader that was sent last."""
+    _observing: Deferred[None] | None = field(default=None, init=False)
+    _readable: Deferred[None] | None = field(default=None, init=False)
+    """Fires when the client reads again."""
+
+    def received(self, request: m.LeaderRequest) -> None:
+        self.closed()
+        self._last = None
+        self._observing = Deferred.fromCoroutine(self._observe(request.name))
+
+    async def _observe(self, name: bytes) -> None:
+        try:
+            while True:
+                if self.stream.full:
+                    self._readable = Deferred()
+                    await self._readable
+                send = partial(self._send_next, name)
+                await until_served(self.engine, send, self.stream.needs_leader)
+        except CancelledError:
+            return
+        except Exception as error:
+            self.stream.end(translate(error))
+
+    async def _send_next(self, name: bytes) -> None:
+        """Send the leader if it has changed, and wait for the next change."""
+        found, revision = await _find_leader(self.engine, name)
+        if found is not None and found != self._last:
+            self._last = found
+            self.stream.send(m.LeaderResponse(header(self.engine, revision), to_kv(found)))
+        folder, _ = bounds(name + b"/", b"")
+        await NextChange.wait(self.engine, folder, revision)
+
+    def resumed(self) -> None:
+        readable, self._readable = self._readable, None
+        if readable is not None:
+            readable.callback(None)
+
+    def closed(self) -> None:
+        observing, self._observing = self._observing, None
+        if observing is not None:
+            observing.cancel()

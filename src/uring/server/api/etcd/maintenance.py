@@ -1,0 +1,190 @@
+"""etcd's service Maintenance: the state of one node, and backups."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from zlib import crc32
+
+from attrs import define, field
+from twisted.internet.defer import Deferred
+
+from uring.core.engine.interface import BackupSource, Engine
+from uring.core.engine.requests import read, write
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.messages import Code
+from uring.core.keyspace.commands import (
+    RAISE_COUNTERS_VERSION,
+    DeleteRange,
+    Put,
+    RaiseCounters,
+    Range,
+)
+from uring.core.keyspace.keys import after
+from uring.core.keyspace.records import CLIENT, SYSTEM
+from uring.core.keyspace.successor_revision import clock_revision
+from uring.errors import NotFound, Unavailable, UringError
+from uring.server.api.etcd.cluster import is_inherited
+from uring.server.api.etcd.errors import BAD_TRANSFEREE, EtcdError, translate
+from uring.server.api.etcd.kv import ALL_KEYS_END
+from uring.server.api.etcd.response_header import header
+from uring.server.api.etcd.streams import Stream
+
+_ALARMS = SYSTEM + b"etcd-alarm/"
+"""The prefix of the keys with the alarms of clients; the member and the type follow."""
+PAGE_BYTES = 256 << 10
+"""The size of the records that are read together for a checksum."""
+VERSION, CLUSTER_VERSION = "3.5.16", "3.5.0"
+"""The versions that are sent to etcd's clients, some of which choose paths and calls by them.
+Kubernetes relies on progress notifications from 3.5.13 on."""
+
+
+async def status(engine: Engine, request: m.Empty) -> m.StatusResponse:
+    now = engine.status()
+    size = int(engine.gauges()["database_bytes"])
+    is_learner = any(each["id"] == now["id"] and not each["voter"] for each in now["members"])
+    return m.StatusResponse(
+        header(engine),
+        version=VERSION,
+        dbSize=size,
+        leader=now["leader"] or 0,
+        raftIndex=now["commit_index"],
+        raftTerm=now["term"],
+        raftAppliedIndex=now["applied_index"],
+        errors=(now["unavailable"],) if now["unavailable"] else (),
+        dbSizeInUse=size,
+        isLearner=is_learner,
+    )
+
+
+async def alarm(engine: Engine, request: m.AlarmRequest) -> m.AlarmResponse:
+    """List the alarms, or store or delete the alarm of a client.
+
+    An alarm of a client is only listed.  Nodes raise and end their own alarms by themselves.
+    """
+    if request.action == "GET":
+        return m.AlarmResponse(header(engine), await _alarms(engine))
+    name = b"%b%d/%b" % (_ALARMS, request.memberID, request.alarm.encode())
+    is_raised = request.action == "ACTIVATE"
+    (result,) = await write(engine, Put(name, b"") if is_raised else DeleteRange(name))
+    changed = (
+        (m.AlarmMember(request.memberID, request.alarm),) if is_raised or result.previous else ()
+    )
+    return m.AlarmResponse(header(engine), changed)
+
+
+async def _alarms(engine: Engine) -> tuple[m.AlarmMember, ...]:
+    (stored,) = await read(engine, Range(_ALARMS, after(_ALARMS)))
+    found = [
+        m.AlarmMember(member["id"], "NOSPACE")
+        for member in engine.cluster()
+        if "space" in member.get("fault_codes", ())
+    ]
+    joins = engine.joins()
+    for item in stored.items:
+        member, _, kind = item.name.removeprefix(_ALARMS).partition(b"/")
+        # Release 0.1.0 let clients store any key here.
+        if member.isdigit() and len(member) <= 20 and kind in (b"NONE", b"NOSPACE", b"CORRUPT"):
+            alarm = m.AlarmMember(int(member), kind.decode())  # type: ignore[arg-type]
+            is_removed = alarm.memberID in joins and alarm.memberID not in engine.members()
+            if not (is_removed or is_inherited(item, alarm.memberID, joins)):
+                found.append(alarm)
+    return tuple(dict.fromkeys(found))
+
+
+async def hash_kv(engine: Engine, request: m.HashKVRequest) -> m.HashKVResponse:
+    """Return a checksum of this node's keys; all nodes have the same one at the same revision."""
+    now, start, checksum = engine.position(), CLIENT, 0
+    revision = request.revision or now.revision
+    while start:
+        query = Range(start, ALL_KEYS_END, size=PAGE_BYTES, revision=revision)
+        (page,) = await read(engine, query, stale=True)
+        for item in page.items:
+            checksum = crc32(item.record, crc32(item.name, checksum))
+        start = page.items[-1].name + b"\0" if page.more else b""
+    return m.HashKVResponse(header(engine), checksum, now.oldest_revision)
+
+
+async def defragment(engine: Engine, request: m.Empty) -> m.Response:
+    """Do nothing: LevelDB releases the space of deleted keys by itself."""
+    return m.Response(header(engine))
+
+
+async def move_leader(engine: Engine, request: m.MoveLeaderRequest) -> m.Response:
+    try:
+        await engine.transfer_leadership(request.targetID)
+    except NotFound:
+        raise BAD_TRANSFEREE from None
+    return m.Response(header(engine))
+
+
+@define(eq=False)
+class SnapshotStream:
+    """Sends a backup while the client reads it."""
+
+    engine: Engine
+    stream: Stream
+    _source: BackupSource | None = field(default=None, init=False)
+    _is_fetching: bool = field(default=False, init=False)
+    _is_closed: bool = field(default=False, init=False)
+
+    def received(self, request: m.Empty) -> None:
+        Deferred.fromCoroutine(self._begin())
+
+    async def _begin(self) -> None:
+        try:
+            # With a quorum, the backup contains everything that was acknowledged.
+            with suppress(Unavailable):
+                await self.engine.catch_up()
+            if not self._is_closed:
+                self._source = self.engine.begin_backup(stale=True)
+                self._source.on_abort = self._abort
+                self.resumed()
+        except Exception as error:
+            self.stream.end(translate(error))
+
+    def resumed(self) -> None:
+        while not (self._source is None or self._is_fetching or self.stream.full):
+            self._is_fetching = True
+            self._source.next(self._on_piece)
+
+    def _on_piece(self, piece: bytes | UringError) -> None:
+        self._is_fetching = False
+        if self._source is None:
+            return
+        if isinstance(piece, bytes) and piece:
+            self.stream.send(m.SnapshotResponse(header(self.engine), blob=piece))
+            self.resumed()
+            return
+        self.closed()
+        self.stream.end(translate(piece) if isinstance(piece, UringError) else None)
+
+    def _abort(self) -> None:
+        self._on_piece(Unavailable("the client has read nothing for too long"))
+
+    def closed(self) -> None:
+        self._is_closed = True
+        source, self._source = self._source, None
+        if source is not None:
+            source.close()
+
+
+async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.Response:
+    """Continue with the revision of another cluster, and with lease IDs that it has not used.
+
+    etcd does not have this call.  ``uring copy`` uses it on its target.
+    """
+    if engine.status().get("cluster_version", 0) < RAISE_COUNTERS_VERSION:
+        raise EtcdError(
+            Code.FAILED_PRECONDITION,
+            f"only uring nodes with cluster version {RAISE_COUNTERS_VERSION} can raise their "
+            "revision",
+        )
+    limit = clock_revision(time.time())
+    if request.revision > limit:  # a later restore would continue with a lower one
+        raise EtcdError(
+            Code.OUT_OF_RANGE,
+            f"the clock of this node allows revisions up to {limit}; check that it is right",
+        )
+    (result,) = await write(engine, RaiseCounters(request.revision, limit))
+    return m.Response(header(engine, result.revision))

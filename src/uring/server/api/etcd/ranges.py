@@ -1,0 +1,114 @@
+"""The call Range.  A large range is read in pages at one revision, and is sent as one response.
+
+A response must be complete before its first byte is sent, because it begins with its length.  To
+limit the memory, large ranges wait for each other.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from contextlib import AsyncExitStack
+from typing import Any
+
+from attrs import define
+from msgspec.structs import replace
+from twisted.internet.defer import CancelledError, DeferredLock
+
+from uring.core.auth.permissions import ADMIN
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.etcd_protocol.messages import Code, RangeRequest, RangeResponse
+from uring.core.keyspace.commands import Range, RangeResult
+from uring.core.keyspace.records import SYSTEM
+from uring.errors import Compacted
+from uring.server.api.etcd.errors import EtcdError
+from uring.server.api.etcd.kv import check_size, range_response, to_kvs, to_range
+from uring.server.api.etcd.response_header import header
+
+SMALL_BYTES = 1 << 20
+"""A larger range waits until the connection has sent the earlier large ones."""
+PAGE_BYTES = 4 << 20
+"""A range with several such pages also waits while one of another connection is being read."""
+RESPONSE_BYTES_MAX = 1 << 30
+ATTEMPTS = 3
+"""Reads of a range whose revision is compacted meanwhile, unless the client has chosen it."""
+_LOCK = "the large ranges of etcd's clients"
+
+
+async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse | LargeRange:
+    query = to_range(request)
+    if query.key[:1] == SYSTEM:
+        engine.require(ADMIN)
+    if query.sort or any(query.create) or any(query.mod):  # this needs all keys at once
+        (result,) = await read(engine, query, stale=request.serializable)
+        check_size(result, query)
+    else:
+        query = replace(query, size=SMALL_BYTES, count_all=query.limit > 0)
+        (result,) = await read(engine, query, stale=request.serializable)
+        if result.more and len(result.items) != query.limit:
+            return LargeRange(engine, query, request.serializable, result)
+    return range_response(result, header(engine, None if query.revision else result.revision))
+
+
+@define(eq=False)
+class LargeRange:
+    """A range that must still be read."""
+
+    engine: Engine
+    query: Range
+    is_stale: bool
+    first: RangeResult | None
+    """The first page.  A range that waits should drop it, and then begins again."""
+
+    async def read(self, is_wanted: Callable[[], bool]) -> RangeResponse:
+        """Raises EtcdError, UringError, and CancelledError if the response is not wanted."""
+        for _ in range(0 if self.query.revision else ATTEMPTS - 1):
+            try:
+                return await self._read_pages(is_wanted)
+            except Compacted:
+                continue
+        return await self._read_pages(is_wanted)
+
+    async def _read_pages(self, is_wanted: Callable[[], bool]) -> RangeResponse:
+        query, page, self.first = self.query, self.first, None
+        page = page or await self._read_page(query, is_wanted)
+        revision, count = query.revision or page.revision, page.count
+        items, size = deque(page.items), _size_of(page)
+        async with AsyncExitStack() as stack:
+            has_lock = False
+            while page.more and len(items) != query.limit:
+                if size > RESPONSE_BYTES_MAX:
+                    why = "the range is too large for one response; read it in parts, with a limit"
+                    raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
+                if size > PAGE_BYTES and not has_lock:
+                    lock = self.engine.locks.setdefault(_LOCK, DeferredLock())
+                    await lock.acquire()
+                    stack.callback(lock.release)
+                    has_lock = True
+                following = replace(
+                    query,
+                    key=items[-1].name + b"\0",
+                    limit=query.limit and query.limit - len(items),
+                    size=PAGE_BYTES,
+                    count_all=False,
+                    revision=revision,
+                )
+                page = await self._read_page(following, is_wanted)
+                items += page.items
+                size += _size_of(page)
+        head = header(self.engine, None if query.revision else revision)
+        # Each key is released as soon as it is encoded.
+        taken: Any = (items.popleft() for _ in range(len(items)))
+        kvs = to_kvs(taken, items[0].name) if items else ()
+        return RangeResponse(head, kvs, page.more, count if query.limit else len(items))
+
+    async def _read_page(self, query: Range, is_wanted: Callable[[], bool]) -> RangeResult:
+        if not is_wanted():
+            raise CancelledError
+        page: RangeResult = (await read(self.engine, query, stale=self.is_stale))[0]
+        return page
+
+
+def _size_of(page: RangeResult) -> int:
+    return sum([len(item.name) + len(item.record) for item in page.items])

@@ -1,0 +1,135 @@
+"""The responses with the events of a watch, which are encoded once for all equal watches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple, TypeAlias
+
+from uring.core.engine.interface import Engine
+from uring.core.etcd_protocol.encoding import encode, to_json
+from uring.core.etcd_protocol.messages import Event, KeyValue, Response, WatchResponse
+from uring.core.keyspace.changes import Change
+from uring.core.watch import Notification
+from uring.server.api.etcd.key_encoding import encode_key, varint
+from uring.server.api.etcd.kv import to_kv
+from uring.server.api.etcd.response_header import header
+
+RESPONSE_BYTES = 1 << 20
+"""The most data of several transactions in one response.  Many clients accept at most 4 MiB."""
+
+Responses: TypeAlias = Sequence[tuple[bytes, bytes]]
+"""For each response, the data before and after the ID of the watch."""
+
+
+class Selection(NamedTuple):
+    """Everything but the ID in which the responses of two watches can differ."""
+
+    name: bytes
+    end: bytes
+    """The end of the range; empty for one key."""
+    filters: frozenset[str]
+    with_previous: bool
+    may_split: bool
+    is_json: bool
+
+    def includes(self, change: Change) -> bool:
+        if not (self.name <= change.name < self.end if self.end else change.name == self.name):
+            return False
+        return ("NOPUT" if change.new else "NODELETE") not in self.filters
+
+
+def encode_id(watch_id: int, is_json: bool) -> bytes:
+    if is_json:
+        return b',"watch_id":"%d"' % watch_id if watch_id else b""
+    return encode(WatchResponse(watch_id=watch_id))
+
+
+def encode_responses(
+    engine: Engine, selection: Selection, batch: Sequence[Notification]
+) -> Responses:
+    parts, responses = list(_parts(_selected(selection, batch), selection.may_split)), []
+    for part in parts:
+        is_last = part is parts[-1]
+        revision = (batch if is_last or selection.may_split else part)[-1].revision
+        is_fragment = selection.may_split and not is_last
+        before, opening, closing = _envelope(engine, selection, revision, is_fragment)
+        responses.append((before, b"".join((opening, _encode_events(selection, part), closing))))
+    return responses
+
+
+def encode_part(selection: Selection, batch: Sequence[Notification]) -> list[bytes]:
+    """Return the events of a part of a large revision, for :func:`large_responses`."""
+    return [_encode_events(selection, each) for each in _parts(_selected(selection, batch), True)]
+
+
+def large_responses(
+    engine: Engine, selection: Selection, revision: int, watch_id: bytes, parts: Sequence[bytes]
+) -> Iterator[list[bytes]]:
+    """Yield the responses with all ``parts`` of a revision, each as pieces that are not joined."""
+    groups = [[each] for each in parts] if selection.may_split or not parts else [list(parts)]
+    for group in groups:
+        before, opening, closing = _envelope(engine, selection, revision, group is not groups[-1])
+        separator = b"," if selection.is_json else b""
+        rest = [piece for each in group[1:] for piece in (separator, each)]
+        yield list(filter(None, (before + watch_id + opening, group[0], *rest, closing)))
+
+
+def _selected(selection: Selection, batch: Sequence[Notification]) -> list[Change]:
+    return [
+        event
+        for notification in batch
+        for event in notification.events
+        if type(event) is Change and selection.includes(event)
+    ]
+
+
+def _envelope(
+    engine: Engine, selection: Selection, revision: int, is_fragment: bool
+) -> tuple[bytes, bytes, bytes]:
+    """Return the data of a response before the ID, before the events, and after them."""
+    head = Response(header(engine, revision))
+    if selection.is_json:
+        return to_json(head)[:-1], b',"fragment":true' * is_fragment + b',"events":[', b"]}"
+    return encode(head), b"\x38\x01" * is_fragment, b""
+
+
+def _encode_events(selection: Selection, changes: Sequence[Change]) -> bytes:
+    if selection.is_json:
+        return b",".join([to_json(_event(each, selection.with_previous)) for each in changes])
+    return b"".join([_encode_event(each, selection.with_previous) for each in changes])
+
+
+def _event(change: Change, with_previous: bool) -> Event:
+    previous = to_kv(change.previous) if with_previous and change.previous else None
+    if change.kv is None:
+        return Event("DELETE", _deleted(change), previous)
+    return Event("PUT", to_kv(change.kv), previous)
+
+
+def _deleted(change: Change) -> KeyValue:
+    return KeyValue(change.name[1:], mod_revision=change.revision)
+
+
+def _encode_event(change: Change, with_previous: bool) -> bytes:
+    """Return the same as ``encode(WatchResponse(events=(_event(...),)))``, faster."""
+    item, previous = change.kv, change.previous if with_previous else None
+    new = encode(Event("DELETE", _deleted(change))) if item is None else encode_key(b"\x12", item)
+    old = b"" if previous is None else encode_key(b"\x1a", previous)
+    return b"".join((b"\x5a", varint(len(new) + len(old)), new, old))
+
+
+def _parts(changes: Sequence[Change], may_split: bool) -> Iterator[list[Change]]:
+    """Yield the changes for each response.  Only with ``may_split``, transactions are split."""
+    part, size = list[Change](), 0
+    for _, group in groupby(changes, id if may_split else attrgetter("revision")):
+        added = list(group)
+        added_size = sum(len(each.name) + len(each.new) + len(each.old) for each in added)
+        if part and size + added_size > RESPONSE_BYTES:
+            yield part
+            part, size = [], 0
+        part += added
+        size += added_size
+    if part:
+        yield part

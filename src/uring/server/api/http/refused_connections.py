@@ -1,0 +1,76 @@
+"""Connections beyond the limits: they learn why they are refused, and probes are still answered.
+
+Otherwise, a node with too many clients would look dead, and be restarted.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from twisted.internet.interfaces import IAddress
+from twisted.internet.protocol import Factory, connectionDone
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from uring.errors import Overloaded
+from uring.server.api.http.connection import UringChannel
+
+CONNECTIONS_MAX = 32
+"""Beyond this, the oldest one is closed.  They use files that the node has reserved."""
+WARNING_SECONDS = 60.0
+
+_log = Logger(namespace="uring.http")
+
+
+class _OverflowChannel(UringChannel):
+    """A connection for one request."""
+
+    def checkPersistence(self, request: Any, version: bytes) -> bool:
+        request.responseHeaders.setRawHeaders(b"Connection", [b"close"])
+        return False
+
+    def _serve_plain(self, data: bytes) -> bytes:
+        return data  # the fast parser would pass by the refusal
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        self.site.overflow.channels.pop(self, None)
+        super().connectionLost(reason)
+
+
+class OverflowFactory(Factory):
+    """Builds the connections for which ``site``, or the limit for their address, has no room."""
+
+    noisy = False
+
+    def __init__(self, site: Any) -> None:
+        self._site = site
+        self._warned = -math.inf
+        self.channels: dict[_OverflowChannel, None] = {}
+        """The oldest first."""
+
+    def buildProtocol(self, addr: IAddress | None) -> UringChannel:
+        site = self._site
+        if site.is_full:
+            reason = (
+                f"this node has reached its limit of connections ({site.limits.connections}); "
+                "close some, or raise --max-connections and the limit of open files"
+            )
+        else:
+            reason = (
+                f"{getattr(addr, 'host', 'this address')} has reached its limit of connections to "
+                "this node; close some, or raise --limit peer_clients_per_address"
+            )
+        if site.now - self._warned >= WARNING_SECONDS:
+            self._warned = site.now
+            _log.warn("clients are refused: {reason}", reason=reason)
+        if len(self.channels) >= CONNECTIONS_MAX:
+            oldest = next(iter(self.channels))
+            del self.channels[oldest]
+            site.channels.discard(oldest)
+            oldest.forceAbortClient()
+        channel = _OverflowChannel()
+        channel.factory = channel.site = site
+        channel.refusal = Overloaded(reason)
+        self.channels[channel] = None
+        return channel

@@ -1,0 +1,106 @@
+"""The base of all REST routes: passes requests to the engine and responds with JSON."""
+
+from __future__ import annotations
+
+from typing import Any, TypeVar
+
+from attrs import define
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+from twisted.web.http import Request
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Query
+from uring.errors import UringError
+from uring.request_handlers import replies
+from uring.request_handlers.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.decode import decode
+from uring.request_handlers.idempotent_tasks import run_once
+from uring.request_handlers.kv import Repeatable
+from uring.request_handlers.values import dumps
+from uring.server.api.rest.conditional_requests import parse_call
+from uring.server.api.rest.parameters import ReadParameters, parse_query
+from uring.server.api.rest.route_table import RouteTable
+
+T = TypeVar("T")
+
+
+@define(eq=False, slots=False)
+class Routes:
+    """The base of the classes that add routes to the one app."""
+
+    engine: Engine
+    limits: Limits
+    app = RouteTable()
+
+    async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:
+        """Run a request, and respond; ``status`` replaces that of a success."""
+        if isinstance(arguments, Task):
+            outcome = await self.outcome(request, arguments)
+        elif isinstance(arguments, Read):
+            outcome = arguments.outcome(await self.query(request, arguments.request()))
+        else:
+            if isinstance(arguments, Repeatable) and (call := parse_call(request.requestHeaders)):
+                arguments = replace(arguments, idempotency_key=call.key, stamp=call.stamp)
+            (result,) = await write(self.engine, arguments.request())
+            outcome = arguments.outcome(result)
+        return respond(request, (status or outcome[0], *outcome[1:]))
+
+    def outcome(self, request: Request, task: Task) -> Deferred[Outcome]:
+        """Return the outcome of a task, which goes on if the client disconnects."""
+        if isinstance(task, ReadingTask):
+            return shielded(Deferred.fromCoroutine(task.run(self.engine, is_stale(request))))
+        call = parse_call(request.requestHeaders) if isinstance(task, ChangingTask) else None
+        return shielded(Deferred.fromCoroutine(run_once(self.engine, task, call)))
+
+    async def query(self, request: Request, query: Query) -> Any:
+        """Run a query with the consistency that the request asks for."""
+        (result,) = await read(self.engine, query, stale=is_stale(request))
+        return result
+
+
+def is_stale(request: Request) -> bool:
+    return parse_query(request.uri, ReadParameters).is_stale()
+
+
+def body(request: Any, shape: type[T]) -> T:
+    """Return the body of a request as a ``shape``.  Raises BadRequest."""
+    return decode(request.content.read(), shape)
+
+
+def shielded(change: Deferred[T]) -> Deferred[T]:
+    """Return a Deferred with the result of ``change``; if it is cancelled, ``change`` goes on."""
+    answer: Deferred[T] = Deferred()
+    change.addBoth(answer.callback)
+    return answer
+
+
+def as_json(request: Request, status: int, value: Any) -> bytes:
+    """Respond with ``value`` as JSON."""
+    request.setResponseCode(status)
+    return sized(request, replies.JSON, dumps(value))
+
+
+def respond(request: Request, outcome: Outcome) -> bytes:
+    code, data, error = outcome
+    if error is not None:
+        raise error
+    return as_json(request, code, data)
+
+
+def refuse(request: Request, error: UringError, **more: Any) -> bytes:
+    """Respond with ``error``; ``more`` is added to the problem details object."""
+    response = replies.refused(error, **more)
+    request.setResponseCode(response.code, replies.phrase(response.code))
+    for name, value in response.headers():
+        request.setHeader(name, value)
+    return response.body
+
+
+def sized(request: Request, kind: bytes, body: bytes) -> bytes:
+    """Respond with ``body``, with its type and length."""
+    request.setHeader(b"Content-Type", kind)
+    request.setHeader(b"Content-Length", b"%d" % len(body))
+    return body

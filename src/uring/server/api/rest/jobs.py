@@ -1,0 +1,96 @@
+"""The routes of schedules and timers."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import define
+from twisted.web.http import Request
+
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
+from uring.request_handlers.timer_actions import FailedTimers, RetryFailed, SteerTimer
+from uring.request_handlers.timer_charts import GetTimerChart
+from uring.request_handlers.timer_counts import GetAllTimers, GetTimers
+from uring.request_handlers.timer_reads import GetTimer, OneTimer
+from uring.request_handlers.timer_search import ListTimers, Search
+from uring.request_handlers.timer_steering import (
+    CancelTimers,
+    ChosenTimers,
+    PauseTimers,
+    ResumeTimers,
+)
+from uring.server.api.rest.base_routes import Routes, body
+from uring.server.api.rest.parameters import job_name_in, parse_query
+
+
+@define(eq=False, slots=False)
+class JobRoutes(Routes):
+    app = Routes.app
+
+    @app.route("/schedules", methods=["GET"])
+    async def schedules(self, request: Request) -> bytes:
+        return await self.run(request, GetSchedules())
+
+    @app.route("/schedules/<name>/history", methods=["GET"])
+    async def schedule_history(self, request: Request, name: str) -> bytes:
+        return await self.run(request, GetHistory(job_name_in(request)))
+
+    @app.route("/schedules/<name>/pause", methods=["POST"], defaults={"action": "pause"})
+    @app.route("/schedules/<name>/resume", methods=["POST"], defaults={"action": "resume"})
+    @app.route("/schedules/<name>/trigger", methods=["POST"], defaults={"action": "trigger"})
+    async def steer_schedule(self, request: Request, name: str, action: Any) -> bytes:
+        return await self.run(request, SteerSchedule(job_name_in(request), action))
+
+    @app.route("/timers", methods=["GET"])
+    async def all_timers(self, request: Request) -> bytes:
+        return await self.run(request, GetAllTimers())
+
+    @app.route("/timers/<name>", methods=["GET"])
+    async def timers(self, request: Request, name: str) -> bytes:
+        return await self.run(request, GetTimers(job_name_in(request)))
+
+    @app.route("/timers/<name>/chart", methods=["GET"])
+    async def timer_chart(self, request: Request, name: str) -> bytes:
+        return await self.run(request, GetTimerChart(job_name_in(request)))
+
+    @app.route("/timers/<name>/list", methods=["GET"])
+    async def list_timers(self, request: Request, name: str) -> bytes:
+        search = parse_query(request.uri, Search, strict=True)
+        return await self.run(request, ListTimers(job_name_in(request), search))
+
+    @app.route("/timers/<name>/show", methods=["GET"])
+    async def show_timer(self, request: Request, name: str) -> bytes:
+        timer = parse_query(request.uri, OneTimer, strict=True).timer
+        return await self.run(request, GetTimer(job_name_in(request), timer))
+
+    @app.route("/timers/<name>/trigger", methods=["POST"], defaults={"action": "trigger"})
+    @app.route("/timers/<name>/retry", methods=["POST"], defaults={"action": "retry"})
+    @app.route("/timers/<name>/cancel", methods=["POST"], defaults={"action": "cancel"})
+    async def steer_timer(self, request: Request, name: str, action: Any) -> bytes:
+        timer = body(request, OneTimer).timer
+        return await self.run(
+            request, SteerTimer(job_name_in(request), timer, action, self._caller())
+        )
+
+    @app.route("/timers/<name>/retry-failed", methods=["POST"])
+    async def retry_failed_timers(self, request: Request, name: str) -> bytes:
+        chosen = body(request, FailedTimers)
+        return await self.run(request, RetryFailed(job_name_in(request), chosen))
+
+    @app.route("/timers/<name>/pause", methods=["POST"])
+    async def pause_timers(self, request: Request, name: str) -> bytes:
+        return await self.run(request, PauseTimers(job_name_in(request), self._caller()))
+
+    @app.route("/timers/<name>/resume", methods=["POST"])
+    async def resume_timers(self, request: Request, name: str) -> bytes:
+        return await self.run(request, ResumeTimers(job_name_in(request)))
+
+    @app.route("/timers/<name>/cancel-many", methods=["POST"])
+    async def cancel_timers(self, request: Request, name: str) -> bytes:
+        chosen = body(request, ChosenTimers)
+        return await self.run(request, CancelTimers(job_name_in(request), chosen, self._caller()))
+
+    def _caller(self) -> str:
+        token = self.engine.token if isinstance(self.engine, Guard) else None
+        return "dashboard or REST" + (f", token {token.name}" if token and token.name else "")

@@ -1,0 +1,277 @@
+"""The HTTP server: REST at the root, and the WebSocket at /uring."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from autobahn.twisted.resource import WebSocketResource
+from twisted.internet.interfaces import IAddress
+from twisted.internet.protocol import Factory
+from twisted.logger import Logger
+from twisted.web.http import datetimeToString
+from twisted.web.resource import Resource
+from twisted.web.server import NOT_DONE_YET, Site
+
+from uring.core.engine.interface import Engine
+from uring.errors import Forbidden, UpgradeRequired, UringError
+from uring.request_handlers import replies
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.replies import Response
+from uring.server.api.authentication import (
+    PROBES,
+    Authenticator,
+    certificate_name,
+    is_about_the_node,
+)
+from uring.server.api.http.connection import UringChannel
+from uring.server.api.http.refused_connections import OverflowFactory
+from uring.server.api.http.request import UringRequest
+from uring.server.api.rest.base_routes import refuse
+from uring.server.api.rest.resource import Rest
+from uring.server.api.rest.single_key import PREFIXES, Keys
+from uring.server.api.websocket.protocol import SessionFactory
+from uring.utils.reactor.fair_share import FairShare
+
+SWEEP_SECONDS = 1.0
+
+_log = Logger(namespace="uring.http")
+_NO_SOCKET = UpgradeRequired("this path is a WebSocket; connect to ws://HOST:PORT/uring")
+_NO_CERTIFICATE = Forbidden(
+    "without a client certificate, this port serves only /livez and /readyz; connect by TLS with "
+    "a certificate signed by the CA in --client-ca"
+)
+
+
+class Root(Resource):
+    """Authenticates each request, and passes it to its resource.
+
+    Single keys have a resource of their own, because klein's router takes longer than the rest of
+    such a request.
+    """
+
+    isLeaf = True
+
+    def __init__(self, authenticator: Authenticator, websocket: WebSocketResource) -> None:
+        super().__init__()
+        self._authenticator = authenticator
+        self._websocket = websocket
+
+    def render(self, request: Any) -> Any:
+        engine = self._authenticator.engine
+        if request.channel.refusal is not None and request.path not in PROBES:
+            request.answer(replies.refused(request.channel.refusal))
+            return NOT_DONE_YET
+        if not request.has_waited and (
+            self._authenticator.is_unknown(request)
+            if engine.is_current()
+            else not is_about_the_node(request)
+        ):
+            engine.catch_up().addBoth(self._caught_up, request)
+            return NOT_DONE_YET
+        try:
+            routes = self._authenticator.authenticate_request(request)
+        except UringError as error:
+            request.answer(replies.refused(error))
+            return NOT_DONE_YET
+        if request.path.startswith(PREFIXES):
+            return routes.keys.render(request)
+        if request.path == b"/uring":
+            wants_upgrade = request.requestHeaders.hasHeader(b"upgrade")
+            if wants_upgrade and (request.method, request.clientproto) == (b"GET", b"HTTP/1.1"):
+                channel = request.channel
+                rendered = self._websocket.render(request)
+                if channel.transport is None:
+                    channel.taken_over()
+                return rendered
+            request.setHeader(b"Upgrade", b"websocket")
+            return refuse(request, _NO_SOCKET)
+        # A leaf sees the whole path as consumed; klein wants to route it.
+        request.postpath = request.path.split(b"/")[1:]
+        request.prepath = []
+        return routes.rest.render(request)
+
+    def _caught_up(self, result: Any, request: Any) -> None:
+        """Continue with a request that waited because the node did not know the newest tokens."""
+        if request.channel is None:
+            return  # the client has disconnected
+        turns = request.channel.site.turns
+        if not turns.enter():  # many requests may have waited
+            turns.later(lambda: self._caught_up(result, request), True)
+            return
+        try:
+            # A WebSocket is opened even after an error: its client can read the node's status.
+            if result is None or request.path == b"/uring":
+                request.has_waited = True
+                request.render(self)
+            else:
+                request.answer(replies.refused(result.value))
+        finally:
+            turns.leave()
+
+
+class UringSite(Site):
+    """A site with limits, with one timer for all time-outs, and without an access log."""
+
+    requestFactory = UringRequest
+    protocol: Any = UringChannel
+    displayTracebacks = False
+
+    def __init__(
+        self,
+        resource: Resource,
+        authenticator: Authenticator,
+        websockets: SessionFactory,
+        allowed_hosts: frozenset[str],
+        allowed_origins: frozenset[str],
+    ) -> None:
+        self.clock = authenticator.clock
+        super().__init__(resource, requestFactory=UringRequest, reactor=self.clock)
+        self.timeOut = None  # see _sweep
+        self.authenticator = authenticator
+        self.keys = authenticator.anonymous.keys
+        self.limits = authenticator.limits
+        self.engine = authenticator.engine
+        self.access = authenticator.engine.access
+        self.websockets = websockets
+        self.turns = websockets.turns
+        self.banner = f"uring/{websockets.version}".encode()
+        self.allowed_hosts = allowed_hosts
+        self.allowed_origins = allowed_origins
+        self.channels: set[UringChannel] = set()
+        self.overflow = OverflowFactory(self)
+        self.now: float = self.clock.seconds()
+        """The time of the last sweep, which is exact enough for long time-outs."""
+        self._heads: dict[int, bytes] = {}
+        """The part of a response that is the same for one second, by status."""
+        self._sweeping: Any = None
+        self.noisy = False
+
+    def buildProtocol(self, addr: IAddress | None) -> Any:
+        return None if self.is_full else super().buildProtocol(addr)
+
+    @property
+    def is_full(self) -> bool:
+        """Whether there are as many connections as the limit allows."""
+        served = len(self.channels) - len(self.overflow.channels) + len(self.websockets.open)
+        return served >= self.limits.connections
+
+    def encode(self, response: Response) -> bytes:
+        """Return the bytes of a response that leaves the connection open."""
+        head = self._heads.get(response.code)
+        if head is None:
+            head = self._heads[response.code] = (
+                b"HTTP/1.1 %d %b\r\nServer: %b\r\nDate: %b\r\n"
+                b"X-Content-Type-Options: nosniff\r\nCache-Control: no-store\r\n"
+            ) % (response.code, replies.phrase(response.code), self.banner, datetimeToString())
+        fields = [b"%b: %b\r\n" % field for field in response.headers()]
+        return b"%b%b\r\n%b" % (head, b"".join(fields), response.body)
+
+    def log(self, request: Any) -> None:
+        """Count a response; an access log would take a fifth of the time of a small GET."""
+        self.count(request.code)
+
+    def count(self, code: int) -> None:
+        self.engine.measures.answers[code] += 1
+
+    def startFactory(self) -> None:
+        self._sweep()
+
+    def stopFactory(self) -> None:
+        if self._sweeping is not None and self._sweeping.active():
+            self._sweeping.cancel()
+        self._sweeping = None
+
+    def _sweep(self) -> None:
+        now = self.now = self.clock.seconds()
+        self._heads.clear()  # they contain the time
+        self._sweeping = self.clock.callLater(SWEEP_SECONDS, self._sweep)
+        for channel in list(self.channels):
+            try:
+                channel.check(now, self.limits)
+            except Exception:  # the other connections must still be checked
+                _log.failure("a connection could not be checked")
+                self.channels.discard(channel)
+
+    def close(self) -> None:
+        """Close all connections; WebSockets get a message."""
+        self.websockets.close_all()
+        for channel in list(self.channels):
+            if channel.transport is not None:
+                channel.loseConnection()
+
+
+class _ProbesChannel(UringChannel):
+    """A connection that may only ask for health, unless the client has shown a certificate."""
+
+    @property
+    def refusal(self) -> UringError | None:  # type: ignore[override]
+        return _NO_CERTIFICATE if certificate_name(self.transport) is None else None
+
+    def _serve_plain(self, data: bytes) -> bytes:
+        # The fast parser would pass by Root, which refuses the request.
+        return data if self.refusal else super()._serve_plain(data)
+
+
+class SiteFactory(Factory):
+    """Accepts connections at another port, which ``site`` counts and limits with its own."""
+
+    noisy = False
+    channel: type[UringChannel]
+
+    def __init__(self, site: UringSite) -> None:
+        self.site = site
+
+    def startFactory(self) -> None:
+        self.site.doStart()
+
+    def stopFactory(self) -> None:
+        self.site.doStop()
+
+    def buildProtocol(self, addr: IAddress | None) -> Any:
+        if self.site.is_full:
+            return None
+        channel = self.channel()
+        channel.factory = channel.site = self.site
+        return channel
+
+
+class ProbesFactory(SiteFactory):
+    """Serves ``site`` to clients with certificates, and only health probes to the others."""
+
+    channel = _ProbesChannel
+
+
+def make_site(
+    engine: Engine,
+    limits: Limits,
+    allowed_hosts: frozenset[str],
+    reactor: Any,
+    version: str,
+    bounds: Mapping[str, float] | None = None,
+    allowed_origins: frozenset[str] = frozenset(),
+    turns: FairShare | None = None,
+) -> UringSite:
+    """Return the site that serves ``engine``.
+
+    Clients may use the names ``allowed_hosts`` for this node, besides loopback names and the
+    address that they connected to.  Web pages of ``allowed_origins`` have the same access as pages
+    of the node itself.  ``bounds`` are shown in /metrics.
+    """
+    turns = FairShare(reactor) if turns is None else turns
+
+    def make_routes(engine: Engine) -> tuple[Keys, Any]:
+        rest = Rest(
+            engine,
+            limits,
+            version,
+            counts=lambda: (len(site.channels), len(sessions.open)),
+            bounds=bounds or {},
+        )
+        return Keys(engine), rest.app.resource()
+
+    authenticator = Authenticator(engine, limits, reactor, make_routes)
+    sessions = SessionFactory(authenticator, limits, reactor, version, turns)
+    root = Root(authenticator, WebSocketResource(sessions))
+    site = UringSite(root, authenticator, sessions, allowed_hosts, allowed_origins)
+    return site

@@ -1,0 +1,418 @@
+"""The WebSocket protocol: autobahn's, with a fast path for complete text frames."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Protocol
+
+from autobahn.twisted.websocket import WebSocketServerFactory
+from twisted.internet.interfaces import IPushProducer
+from twisted.logger import Logger, LogPublisher
+from zope.interface import implementer
+
+from uring.errors import BadRequest, UringError, error_class
+from uring.request_handlers import replies
+from uring.request_handlers.authorization import Guard
+from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.websocket.session import Session
+from uring.server.api.authentication import Authenticator
+from uring.server.api.http.connection import ABORT_SECONDS
+from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
+from uring.server.api.websocket.large_replies import LargeReplies
+from uring.utils.reactor.fair_share import FairShare
+from uring.utils.reactor.sockets import write_now
+from uring.utils.reactor.websocket_protocol import ExtensibleProtocol
+
+_log = Logger(namespace="uring.websocket")
+
+SUBPROTOCOLS = ("uring.3", "uring.2")
+"""For clients that send all their calls, watches and renewals over one connection.  They are the
+same, but the newer name tells the client that this node knows stamps, and sends pongs
+while pings cannot reach it."""
+FLUSHES_A_TURN = 500
+"""The number of clients that are sent to in one reactor turn, which takes about 5 ms."""
+TEXTS = 64
+"""The number of messages after which the turn of other clients is checked."""
+PIECE_BYTES = 1024
+"""The same in bytes for frames that autobahn parses: about 150 pings."""
+LARGE_BACKLOGS = 4
+"""Large replies may be this many times the backlog: they pile up even if the client reads fast."""
+PONG_SECONDS = 0.25
+"""The interval of pongs to a client whose pings cannot be read (RFC 6455, section 5.5.3)."""
+GOING_AWAY = 1001
+POLICY = 1008
+"""Close codes of RFC 6455, section 7.4.1."""
+CLOSE_SECONDS = 2
+"""The time for the client's close frame.  Autobahn rounds down by up to a second."""
+
+
+@implementer(IPushProducer)
+class SessionProtocol(ExtensibleProtocol):
+    # Clients could fill the log with autobahn's messages, and headers contain tokens.
+    log = Logger(namespace="uring.websocket", observer=LogPublisher())
+    factory: SessionFactory
+    transport: Any
+    session: Session | None = None
+    _is_closing_frame = False
+    _aborting: Any = None
+    """The call that aborts the connection if the client does not let it end."""
+    _unread = b""
+    """Data that arrived while it was the turn of other clients."""
+    _is_queued = False
+    _full = False
+    _busy = False
+    _allowance = 0
+    """Bytes that may still be read although the socket is full, so that renewals are served."""
+    _ponged_at = float("-inf")
+    _ponging: Any = None
+    """The call that sends the next pong while the session is too busy to read."""
+
+    def onConnect(self, request: Any) -> str | None:
+        return next((each for each in SUBPROTOCOLS if each in request.protocols), None)
+
+    def onOpen(self) -> None:
+        factory = self.factory
+        peer = getattr(self.transport.getPeer(), "host", "")
+        self._replies: list[bytes] = []
+        self._held = 0
+        self._flushing = False
+        self._large = LargeReplies(
+            factory.clock,
+            lambda data: write_now(self.transport, data),
+            lambda: self._full or self.state != self.STATE_OPEN,
+            self._continue,
+            lambda: self.dropConnection(abort=True),
+        )
+        self.session = Session(
+            self._authenticate_handshake(peer),
+            factory.limits,
+            factory.version,
+            lambda reply: self._reply_all((reply,)),
+            self._set_busy,
+            send_all=self._reply_all,
+            send_now=self._reply_now,
+            send_large=self._reply_large,
+            has_large=lambda: bool(self._large.waiting),
+            full=lambda: self._is_blocked,
+            hang_up=self._hang_up,
+            authenticate=lambda token: factory.authenticator.authenticate(token, peer).guard,
+            is_multiplexed=self.websocket_protocol_in_use in SUBPROTOCOLS,
+        )
+        factory.open.add(self)
+        # Before the upgrade, the HTTP channel was the producer.
+        self.transport.unregisterProducer()
+        self.transport.registerProducer(self, True)
+
+    def _authenticate_handshake(self, peer: str) -> Guard:
+        authenticator = self.factory.authenticator
+        try:
+            header = self.http_headers.get("authorization")
+            return authenticator.authenticate_header(header, peer, self.transport).guard
+        except UringError:  # the token was removed during the handshake
+            return authenticator.anonymous.guard
+
+    def sendHttpErrorResponse(
+        self, code: int, reason: str, responseHeaders: list[tuple[str, str]] | None = None
+    ) -> None:
+        """Refuse a handshake with a problem details object."""
+        kind = error_class(None, code) or BadRequest
+        headers = [f"{name}: {value}".encode() for name, value in responseHeaders or ()]
+        self.sendData(replies.last_response(kind(reason), *headers))
+
+    def onMessage(self, payload: bytes, isBinary: bool) -> None:
+        if self.session is None:
+            return
+        if isBinary:
+            self.session.received_binary()
+        else:
+            self.session.received(payload)
+
+    def onClose(self, wasClean: bool, code: int | None, reason: str | None) -> None:
+        self.factory.open.discard(self)
+        self._close_session()
+        if self._aborting is not None and self._aborting.active():
+            self._aborting.cancel()
+
+    def _close_session(self) -> None:
+        if self.session is not None:
+            self.session.close()
+            self.session = None
+            self._replies.clear()
+            self._large.close()
+            self._stop_ponging()
+
+    def onCloseFrame(self, code: Any, reasonRaw: bytes) -> bool | None:
+        """Answer a wrong close frame before the connection is dropped."""
+        self._is_closing_frame = True
+        try:
+            result: bool | None = super().onCloseFrame(code, reasonRaw)
+        finally:
+            self._is_closing_frame = False
+        return result
+
+    def close_transport(self, abort: bool) -> None:
+        self._close_session()
+        self._aborting = self.factory.clock.callLater(ABORT_SECONDS, self.transport.abortConnection)
+        super().close_transport(abort and not self._is_closing_frame)
+
+    def onMessageBegin(self, isBinary: bool) -> None:
+        super().onMessageBegin(isBinary)
+        self._fragments = 0
+
+    def onMessageFrameBegin(self, length: int) -> None:
+        self._fragments += 1
+        if self._fragments > self.factory.limits.fragments and not self.failedByMe:
+            self.fail_connection(POLICY, "a message in too many fragments")
+        super().onMessageFrameBegin(length)
+
+    def dataReceived(self, data: bytes) -> None:
+        """Handle received data until the turn of this client is over."""
+        if self._full:
+            self._allowance -= len(data)
+            self._regulate()
+        if self._is_queued:
+            self._unread += data
+            return
+        turns = self.factory.turns
+        if not turns.enter():
+            self._queue(data, True)
+            return
+        try:
+            rest = self._parse(data)
+        finally:
+            turns.leave()
+        if rest and self.state != self.STATE_CLOSED:
+            self._queue(rest, False)
+
+    def _queue(self, data: bytes, is_new: bool) -> None:
+        """Continue with ``data`` when it is this client's turn again."""
+        self._unread = data
+        self._is_queued = True
+        self._regulate()
+        self.factory.turns.later(self._have_turn, is_new)
+
+    def _have_turn(self) -> None:
+        self._is_queued = False
+        data, self._unread = self._unread, b""
+        if self.state != self.STATE_CLOSED:
+            self._regulate()
+            self.dataReceived(data)
+
+    def _parse(self, data: bytes) -> bytes:
+        """Handle complete text frames, and pass other frames to autobahn.  Return the rest."""
+        session, turns, position = self.session, self.factory.turns, 0
+        if (
+            session is not None
+            and self.state == self.STATE_OPEN
+            and not self.data
+            and not self.inside_message
+            and self.current_frame is None
+        ):
+            while True:
+                position, texts = parse_text_frames(
+                    data, self.factory.limits.message_bytes, position, TEXTS
+                )
+                if texts:
+                    session.received(*texts)
+                if self.session is None:
+                    return b""
+                if len(texts) < TEXTS:
+                    break
+                if turns.is_over:
+                    return data[position:]
+        while position < len(data):
+            end = position + max(PIECE_BYTES, self._missing())
+            self.parse_frames(data[position:end])
+            position = end
+            if turns.is_over:
+                break
+        if self._missing() and self.factory.clock.seconds() >= self._ponged_at + PONG_SECONDS:
+            self._pong()  # on a slow link, a ping waits for the rest of this frame
+        return data[position:]
+
+    def _missing(self) -> int:
+        """Return the number of missing bytes of a frame whose header was parsed."""
+        if self.session is None or self.current_frame is None:
+            return 0
+        missing: int = self.current_frame.length - self.current_frame_masker.pointer()
+        return missing
+
+    # -- out -------------------------------------------------------------------------------------
+
+    @property
+    def _is_blocked(self) -> bool:
+        """Whether small replies must wait."""
+        return self._full or self._large.is_inside_message
+
+    def _reply_large(self, large: Sequence[replies.LargeReply]) -> None:
+        if self.session is None:
+            return
+        if self._large.size > LARGE_BACKLOGS * self.factory.limits.backlog_bytes:
+            self._drop_slow_client()
+        else:
+            self._large.add(large)
+
+    def _drop_slow_client(self) -> None:
+        _log.warn("{peer} is not reading its replies; closing the connection", peer=self.peer)
+        self.dropConnection(abort=True)
+
+    def _reply_now(self, replies: Sequence[bytes]) -> None:
+        """Send replies at once, unless earlier ones are still queued."""
+        if self._replies or self._is_blocked:
+            self._reply_all(replies)
+        elif self.session is not None and self.state == self.STATE_OPEN:
+            write_now(self.transport, text_frames(replies))
+
+    def _reply_all(self, replies: Sequence[bytes]) -> None:
+        """Queue replies; those of one reactor turn are sent with one write."""
+        if self.session is None:
+            return
+        self._replies.extend(replies)
+        self._held += sum(map(len, replies))
+        if self._is_blocked:
+            if self._held > self.factory.limits.backlog_bytes:
+                self._drop_slow_client()
+            elif self._allowance > 0 and self._held > self.factory.limits.turn_bytes:
+                self._allowance = 0
+                self._regulate()
+        elif self._held > self.factory.limits.turn_bytes:
+            self._flush()
+        elif not self._flushing:
+            self._flushing = True
+            self.factory.flush_later(self)
+
+    def _flush(self) -> None:
+        self._flushing = False
+        if not self._replies or self._is_blocked or self.state != self.STATE_OPEN:
+            return
+        replies, self._replies, self._held = self._replies, [], 0
+        write_now(self.transport, text_frames(replies))
+
+    def pauseProducing(self) -> None:
+        if not self._full and self.session is not None and self.session.is_multiplexed:
+            self._allowance = 2 * self.factory.limits.message_bytes
+        self._full = True
+        self._regulate()
+
+    def resumeProducing(self) -> None:
+        self._full = False
+        self._regulate()
+        self._large.resume()
+        self._continue()
+
+    def _continue(self) -> None:
+        """Send what has waited for the socket, or for the end of a large reply."""
+        self._flush()
+        if self.session is not None and not self._is_blocked:
+            self.session.resume()
+
+    def stopProducing(self) -> None:
+        """Do nothing; onClose follows."""
+
+    def _hang_up(self, reason: str) -> None:
+        self._flush()
+        self.sendCloseFrame(POLICY, reason.encode()[:120])
+
+    def _set_busy(self, busy: bool) -> None:
+        self._busy = busy
+        self._regulate()
+        self._stop_ponging()
+        if busy and self.session is not None and self.session.is_multiplexed:
+            self._ponging = self.factory.clock.callLater(PONG_SECONDS, self._pong_while_busy)
+
+    def _pong_while_busy(self) -> None:
+        self._ponging = self.factory.clock.callLater(PONG_SECONDS, self._pong_while_busy)
+        self._pong()
+
+    def _stop_ponging(self) -> None:
+        ponging, self._ponging = self._ponging, None
+        if ponging is not None:
+            ponging.cancel()
+
+    def _pong(self) -> None:
+        """Show that this node is alive, so that the client does not leave it for being slow."""
+        self._ponged_at = self.factory.clock.seconds()
+        if self.session is not None and self.session.is_multiplexed and not self._full:
+            self.sendPong()
+
+    def _regulate(self) -> None:
+        if (self._full and self._allowance <= 0) or self._busy or self._is_queued:
+            self.transport.pauseProducing()
+        else:
+            self.transport.resumeProducing()
+
+
+class Flushable(Protocol):
+    """A connection whose replies are sent together."""
+
+    transport: Any
+
+    def _flush(self) -> None: ...
+
+
+class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
+    protocol: Any = SessionProtocol
+    noisy = False
+
+    def __init__(
+        self,
+        authenticator: Authenticator,
+        limits: Limits,
+        clock: Any,
+        version: str,
+        turns: FairShare,
+    ) -> None:
+        super().__init__(server=f"uring/{version}", reactor=clock)
+        self.authenticator = authenticator
+        self.limits = limits
+        self.clock = clock
+        self.version = version
+        self.turns = turns
+        self.open: set[SessionProtocol] = set()
+        self._with_replies: list[Flushable] = []
+        self.setProtocolOptions(
+            versions=[13],
+            webStatus=False,
+            maxFramePayloadSize=limits.message_bytes,
+            maxMessagePayloadSize=limits.message_bytes,
+            autoPingInterval=limits.ping_seconds,
+            autoPingTimeout=limits.ping_seconds,
+            autoPingRestartOnAnyTraffic=True,
+            openHandshakeTimeout=5,
+            closeHandshakeTimeout=CLOSE_SECONDS,
+            failByDrop=False,  # send a close frame with the reason first
+            tcpNoDelay=True,
+            perMessageCompressionAccept=lambda offers: None,
+            # UringRequest has checked Host and Origin.
+            allowedOrigins=["*"],
+            allowNullOrigin=True,
+        )
+
+    def flush_later(self, protocol: Flushable) -> None:
+        """Send the replies of ``protocol`` at the end of this reactor turn."""
+        if not self._with_replies:
+            self.clock.callLater(0, self.flush)
+        self._with_replies.append(protocol)
+
+    def flush(self) -> None:
+        """Send the queued replies of all clients.
+
+        If there are thousands of clients, this takes several reactor turns, so that other requests
+        do not wait for all of them.
+        """
+        protocols = self._with_replies
+        self._with_replies = protocols[FLUSHES_A_TURN:]
+        if self._with_replies:
+            self.clock.callLater(0, self.flush)
+        for protocol in protocols[:FLUSHES_A_TURN]:
+            try:
+                protocol._flush()
+            except Exception:  # the other clients must still get theirs
+                _log.failure("replies could not be sent")
+                protocol.transport.abortConnection()
+
+    def close_all(self) -> None:
+        """Send a close frame to every client, because the node is stopping."""
+        for protocol in list(self.open):
+            protocol._flush()
+            protocol.sendCloseFrame(GOING_AWAY, b"the node is stopping")

@@ -1,0 +1,100 @@
+"""Large ranges, and the fast encoding of keys."""
+
+from __future__ import annotations
+
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.selection import slow
+from tests.server.api.etcd.base import EtcdTestCase, b64
+from tests.support.commands import put
+from tests.support.fake_engine import FakeEngine
+from uring.core.engine.requests import write
+from uring.core.etcd_protocol import messages as m
+from uring.core.etcd_protocol.encoding import encode
+from uring.core.etcd_protocol.http2_frames import END_STREAM, NUMBER, Kind, frame
+from uring.core.keyspace.commands import Compact
+from uring.core.keyspace.records import KeyValue, make_record
+from uring.server.api.etcd import grpc, ranges
+from uring.server.api.etcd.key_encoding import encode_key
+from uring.server.api.etcd.kv import to_kv
+
+ALL = m.RangeRequest(b"k", b"l")
+NUMBERS = st.integers(0, 62).flatmap(lambda bits: st.integers(1 << bits, (2 << bits) - 1))
+
+
+class EncodingTests(SynchronousTestCase):
+    @slow
+    @given(
+        st.binary(min_size=1, max_size=200),
+        st.tuples(NUMBERS, NUMBERS, st.integers(1, 2**32 - 1)),
+        st.sampled_from((0, 1, 127, 128, 20_000)),
+        st.sampled_from((0, 5, 2**63 - 1, 2**64 - 1)),
+    )
+    def test_same_as_messages(self, key, numbers, size, lease):
+        item = KeyValue(b"k" + key, make_record(*numbers, bytes(size), lease))
+        self.assertEqual(encode_key(b"\x12", item), encode(m.RangeResponse(kvs=(to_kv(item),))))
+
+
+class PagesTests(SynchronousTestCase):
+    def setUp(self):
+        self.patch(ranges, "SMALL_BYTES", 100)
+        self.patch(ranges, "PAGE_BYTES", 200)
+        self.engine = FakeEngine()
+        self.do(write(self.engine, *[put(f"k{number:02}", "old") for number in range(40)]))
+
+    def do(self, work):
+        return self.successResultOf(Deferred.fromCoroutine(work))
+
+    def test_one_revision(self):
+        large = self.do(ranges.read_range(self.engine, ALL))
+        self.do(write(self.engine, put("k39", "new"), put("k40", "new")))
+        found = self.do(large.read(lambda: True))
+        self.assertEqual((found.header.revision, found.count, found.more), (41, 40, False))
+        self.assertEqual([each.value for each in found.kvs], [b"old"] * 40)
+
+    def test_limit(self):
+        large = self.do(ranges.read_range(self.engine, m.RangeRequest(b"k", b"l", 33)))
+        found = self.do(large.read(lambda: True))
+        self.assertEqual((len([*found.kvs]), found.count, found.more), (33, 40, True))
+
+    def test_compacted_meanwhile(self):
+        large = self.do(ranges.read_range(self.engine, ALL))
+        self.do(write(self.engine, put("k40", "new"), Compact(42)))
+        found = self.do(large.read(lambda: True))
+        self.assertEqual((found.header.revision, found.count), (42, 41))
+
+
+class LargeRangeTests(EtcdTestCase):
+    async def fill(self):
+        self.patch(ranges, "SMALL_BYTES", 100_000)
+        self.patch(ranges, "PAGE_BYTES", 100_000)
+        await write(self.engine, *[put(f"k{number}", "x" * 50_000) for number in range(10)])
+
+    async def test_parallel_ranges_wait(self):
+        """They are not refused although the client reads slowly, and small calls pass them."""
+        await self.fill()
+        self.patch(grpc, "RANGE_BYTES_MAX", 600_000 - self.limits.backlog_bytes)
+        client = await self.grpc()
+        streams = [client.open("KV/Range") for _ in range(5)]
+        for stream in streams:
+            client.send(stream, ALL, END_STREAM)
+        client.write(frame(Kind.WINDOW_UPDATE, 0, 0, NUMBER.pack(1 << 30)))
+        await client.call("KV/Range", m.RangeRequest(b"a"), m.RangeResponse)
+        for stream in streams[:2]:  # one that is being sent, and one that waits
+            client.write(frame(Kind.RST_STREAM, 0, stream, NUMBER.pack(8)))
+        for stream in streams[2:]:
+            client.write(frame(Kind.WINDOW_UPDATE, 0, stream, NUMBER.pack(1 << 30)))
+        for stream in streams[2:]:
+            self.assertEqual(await client.ended(stream), (0, ""))
+            (found,) = client.messages(stream, m.RangeResponse)
+            self.assertEqual((len(found.kvs), found.count, found.more), (10, 10, False))
+
+    async def test_json(self):
+        await self.fill()
+        request = {"key": b64("k"), "range_end": b64("l")}
+        self.assertEqual(len((await self.ask("kv/range", request))["kvs"]), 10)
+        self.patch(ranges, "RESPONSE_BYTES_MAX", 200_000)
+        self.assertIn("read it in parts", (await self.ask("kv/range", request))["error"])

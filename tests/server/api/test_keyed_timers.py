@@ -1,0 +1,124 @@
+"""The routes, findings and metrics of timers that have a concurrency key or a limit."""
+
+from tests.server.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
+from tests.support.job_keys import at, timer_keys
+from uring.core.diagnosis.jobs import check_timers
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Grant
+from uring.core.recipes.keyed_timers import SlotInfo
+from uring.core.recipes.timers import WorkerInfo
+from uring.request_handlers import keyed_timer_counts
+
+
+class KeyedTestCase(TimerRoutesTestCase):
+    async def worker(self, is_full, runs_keyed=True, **limits):
+        (lease,) = await write(self.engine, Grant(60_000))
+        keys = {KEYS.worker_key(lease.id): WorkerInfo("", runs_keyed=runs_keyed, **limits).encode()}
+        await self.store(keys | ({KEYS.full_key(lease.id): ""} if is_full else {}), lease.id)
+
+    async def fill(self, key, *dues):
+        for number, due in enumerate(dues):
+            await self.store(timer_keys("mail", f"{key}/{number}", due, concurrency_key=key))
+
+    async def take_slots(self, key, *numbers):
+        slots = (KEYS.keyed.slot_key(key, number) for number in numbers)
+        await self.store(dict.fromkeys(slots, SlotInfo("running", 1).encode()))
+
+    async def assert_counts(self, **expected):
+        found = await self.read("/timers/mail")
+        self.assertEqual({name: found[name] for name in expected}, expected)
+        for state in ("late", "limited", "waiting"):
+            self.assertEqual(len(await self.names(state=state, limit=3)), found[state], state)
+
+    async def findings(self):
+        return list(check_timers(await self.read("/timers")))
+
+
+class CountTests(KeyedTestCase):
+    async def test_future_timers_wait_and_the_first_is_next(self):
+        await self.fill("a", 500, 400)
+        await self.fill(ODD, 399.5)
+        await self.assert_counts(waiting=3, next=at(399.5) / 1000, late=0, limited=0, backlogs=[])
+        self.assertEqual((await self.show(f"{ODD}/0"))["concurrency_key"], ODD)
+
+    async def test_only_a_key_without_a_free_slot_is_limited_while_the_workers_are_full(self):
+        await self.worker(is_full=True, per_key=2)
+        await self.fill(ODD, -90, -80, -1, 60)
+        await self.take_slots(ODD, 0, 1)
+        await self.assert_counts(limited=3, late=0, overdue=0)
+        self.assertEqual(await self.findings(), [])
+        await self.assert_metrics(
+            'timers_limited{name="mail"} 3', 'timers_overdue_seconds{name="mail"} 0'
+        )
+        await self.fill("b", -30, -1)
+        await self.take_slots("b", 0, 2)
+        await self.fill(None, -20)
+        backlogs = [
+            {"key": ODD, "due": 3, "running": 2, "limited": True},
+            {"key": "b", "due": 2, "running": 2, "limited": False},
+        ]
+        await self.assert_counts(limited=3, late=2, overdue=30, unserved=0, backlogs=backlogs)
+        self.assertEqual(await self.names(state="late"), ["b/0", "None/0"])
+
+    async def test_largest_per_key_holds(self):
+        await self.worker(is_full=False, per_key=1)
+        await self.worker(is_full=True, per_key=2)
+        await self.fill("a", -60)
+        await self.take_slots("a", 0)
+        await self.assert_counts(limited=0, late=1)
+        await self.take_slots("a", 1)
+        await self.assert_counts(limited=1, late=0)
+        await self.worker(is_full=True)
+        await self.assert_counts(limited=0, late=1)
+
+    async def test_key_stays_limited_between_two_runs(self):
+        await self.worker(is_full=False, per_key=1)
+        await self.fill("a", -60)
+        await self.fill(None, -30)
+        await self.assert_counts(limited=1, late=1, overdue=30)
+
+    async def test_rate_limit_explains_a_delay_only_if_its_worker_has_a_free_place(self):
+        await self.fill("a", -60, -1, 5)
+        await self.fill(None, -90, -1, 5)
+        await self.worker(is_full=True, has_rate_limit=True)
+        await self.assert_counts(limited=0, late=2, overdue=90)
+        await self.worker(is_full=False, has_rate_limit=True)
+        await self.assert_counts(limited=4, late=0, overdue=0)
+        self.assertEqual(await self.findings(), [])
+
+    async def test_doctor_reports_that_the_workers_cannot_run_keyed_timers(self):
+        await self.worker(is_full=False, runs_keyed=False)
+        await self.fill("a", -60)
+        await self.assert_counts(late=1, unserved=1, overdue=60)
+        (finding,) = await self.findings()
+        self.assertIn("uring timers remove-keys mail", str(finding))
+
+    async def test_timers_beyond_the_examined_entries_are_counted(self):
+        self.patch(keyed_timer_counts, "PAGE_ENTRIES", 2)
+        self.patch(keyed_timer_counts, "PAGES_MAX", 3)
+        await self.worker(is_full=True, per_key=1)
+        await self.take_slots("busy", 0)
+        await self.fill("busy", *range(-300, 0, 5), *[-10.001] * 5, *[0] * 5, 0.001)
+        await self.assert_counts(limited=70, late=0, overdue=0)
+        await self.fill("other", -70, *[-10.001] * 5, -10)
+        await self.assert_counts(limited=70, late=6)
+        self.assertGreaterEqual((await self.read("/timers/mail"))["overdue"], 70)
+
+    async def test_other_keys_in_the_indexes_are_no_timers(self):
+        others = (f"{KEYS.keyed.by_time}0", f"{KEYS.keyed.due}0", f"{KEYS.keyed.slot}0")
+        await self.store(dict.fromkeys(others, "text"))
+        self.assertEqual(await self.read("/timers"), [])
+        self.assertEqual(await self.names(state="waiting"), [])
+
+
+class ActionTests(KeyedTestCase):
+    async def test_trigger_retry_and_cancel_maintain_the_indexes(self):
+        await self.worker(is_full=False, per_key=1)
+        await self.fill("a", 3600)
+        await self.store(timer_keys("mail", "failed", -60, concurrency_key="a", **FAILED))
+        self.assertEqual(await self.steer("trigger", "a/0"), 200)
+        self.assertEqual(await self.steer("retry", "failed"), 200)
+        await self.assert_counts(waiting=2, limited=2, failed=0)
+        for name in ("a/0", "failed"):
+            self.assertEqual(await self.steer("cancel", name), 200)
+        await self.assert_counts(waiting=0, next=None, backlogs=[])

@@ -1,0 +1,171 @@
+"""The routes that pause a set and cancel many timers, and the statuses of timers."""
+
+from tests.server.api.test_timer_routes import FAILED, KEYS, ODD, TimerRoutesTestCase
+from tests.support.job_keys import at, timer_keys
+from uring.core.diagnosis.jobs import check_timers
+from uring.core.engine.requests import write
+from uring.core.keyspace.commands import Grant
+from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
+from uring.request_handlers import timer_actions, timer_steering
+
+
+def waiting(name, seconds, timetable=None, **fields):
+    record = Record(
+        "id", at(seconds), at(seconds), timetable or Timetable(None, None, "UTC"), **fields
+    )
+    return KEYS.changes(name, None, record)
+
+
+class SteeringTestCase(TimerRoutesTestCase):
+    async def post(self, action, body=None):
+        response = await self.request("POST", f"/timers/mail/{action}", body)
+        self.assertEqual(response.code, 200)
+        return response.json()
+
+    async def statuses(self):
+        return {it["name"]: it["status"] for it in (await self.read("/timers/mail/list"))["timers"]}
+
+    async def counts(self, *fields):
+        found = await self.read("/timers/mail")
+        return [found[each] for each in fields]
+
+    async def add_worker(self, info):
+        (lease,) = await write(self.engine, Grant(60_000))
+        await self.store({KEYS.worker_key(lease.id): info.encode()}, lease.id)
+
+
+class StatusTests(SteeringTestCase):
+    async def test_each_timer_has_the_status_that_the_counts_agree_with(self):
+        await self.store(
+            waiting("waiting", 60)
+            | waiting("late", -60)
+            | waiting("snoozed", 60, snoozes=2)
+            | waiting("retrying", 30, error="OSError", attempts=1)
+            | waiting("given up", -60, **FAILED)
+            | waiting("hourly", 60, Timetable(None, 3_600_000, "UTC"), error="E", failed_due=1)
+            | timer_keys("mail", "running", -1, await self.claim())
+        )
+        statuses = await self.statuses()
+        self.assertEqual(statuses.pop("hourly"), "waiting")
+        self.assertEqual(list(statuses.values()), list(statuses))
+        self.assertEqual(await self.counts("failed", "retrying", "given_up"), [3, 1, 1])
+        *_, finding = check_timers(await self.read("/timers"))
+        self.assertIn("(1 retrying, 1 given up)", finding.text)
+        self.assertEqual(await self.names(state="retrying"), ["retrying"])
+        self.assertEqual(await self.names(state="given_up"), ["given up"])
+
+    async def test_a_timer_is_shown_with_the_id_of_its_run(self):
+        await self.store(waiting("a", 60))
+        found = await self.show("a")
+        self.assertEqual(found["run_id"], f"id-{round(found['due'] * 1000)}")
+
+
+class PauseTests(SteeringTestCase):
+    async def test_timers_of_a_paused_set_are_not_late_until_it_is_resumed(self):
+        await self.store(
+            waiting("a", -60)
+            | waiting("b", -60, concurrency_key="k")
+            | timer_keys("mail", "c", -60, ClaimInfo("id", 99, "host 2", at(-60)))
+            | waiting("d", 60)
+        )
+        await self.post("pause")
+        fields = ("paused", "late", "limited", "held", "waiting")
+        self.assertEqual(await self.counts(*fields, "overdue"), [True, 0, 0, 3, 4, 0])
+        self.assertEqual([*(await self.statuses()).values()], ["paused"] * 3 + ["waiting"])
+        self.assertCountEqual(await self.names(state="paused"), ["a", "b"])
+        self.assertCountEqual(await self.names(state="waiting"), ["a", "b", "d"])
+        self.assertEqual(await self.names(state="late") + await self.names(state="limited"), [])
+        (finding,) = check_timers(await self.read("/timers"))
+        self.assertEqual(finding.text, "the set is paused, which holds back 3 timers")
+        await self.post("resume")
+        self.assertEqual(await self.counts(*fields), [False, 3, 0, 0, 4])
+        self.assertEqual([*(await self.statuses()).values()], ["late"] * 3 + ["waiting"])
+
+    async def test_pause_names_the_workers_that_ignore_it(self):
+        await self.add_worker(WorkerInfo("old 1"))
+        await self.add_worker(WorkerInfo("new 2", obeys_pause=True))
+        self.assertEqual(await self.post("pause"), {"ignored_by": ["old 1"]})
+
+    async def test_an_empty_set_stays_listed_while_it_is_paused(self):
+        await self.post("pause")
+        self.assertEqual([it["paused"] for it in await self.read("/timers")], [True])
+
+
+class CancelManyTests(SteeringTestCase):
+    async def cancel(self, **chosen):
+        counts = []
+        cursor = ""
+        while cursor is not None:
+            page = await self.post("cancel-many", {**chosen, "cursor": cursor})
+            counts.append(page["count"])
+            cursor = page["cursor"]
+        return counts
+
+    async def left(self):
+        return [name for name, status in (await self.statuses()).items() if status != "cancelled"]
+
+    async def test_all_pages_of_a_prefix_are_counted_and_then_cancelled(self):
+        self.patch(timer_steering, "PAGE_TIMERS_MAX", 20)
+        for name in (*(f"a{number}" for number in range(34)), "a" + ODD, "b"):
+            await self.store(waiting(name, 60))
+        self.assertEqual(await self.cancel(prefix="a", dry_run=True), [35])
+        self.assertEqual(await self.cancel(prefix="a"), [20, 15])
+        self.assertEqual(await self.left(), ["b"])
+        self.assertEqual(await self.counts("waiting"), [1])
+
+    async def test_a_concurrency_key_also_selects_timers_that_are_given_up(self):
+        self.patch(timer_steering, "PAGE_TIMERS_MAX", 1)
+        await self.store(
+            waiting("a", 60, concurrency_key="7")
+            | waiting("b", 60, concurrency_key="70")
+            | waiting("c", -60, concurrency_key="7", **FAILED)
+            | waiting("d", 60)
+        )
+        self.assertEqual(await self.cancel(prefix="", concurrency_key="7"), [1, 1])
+        self.assertEqual(await self.left(), ["b", "d"])
+
+    async def test_a_timer_that_keeps_changing_does_not_save_the_others(self):
+        await self.store(waiting("a", 60) | waiting("b", 60))
+
+        async def read_and_change(*arguments):
+            found = await read_timers(*arguments)
+            if found[0].name == "a":
+                await self.store({KEYS.timer + "a": found[0].timer.value.decode()})
+            return found
+
+        read_timers = timer_actions.read_timers
+        self.patch(timer_actions, "read_timers", read_and_change)
+        self.assertEqual(await self.cancel(prefix=""), [2])
+        self.assertEqual(await self.left(), [])
+
+    async def test_a_cursor_beyond_the_prefix_cancels_nothing(self):
+        await self.store(waiting("a", 60) | waiting("c", 60))
+        page = await self.post("cancel-many", {"prefix": "a", "cursor": b"b".hex()})
+        self.assertEqual(page, {"count": 0, "cursor": None})
+
+    async def test_a_request_without_a_prefix_is_refused(self):
+        for body in ({}, {"prefix": "", "concurrency_key": ""}, {"prefix": "", "key": "7"}):
+            response = await self.request("POST", "/timers/mail/cancel-many", body)
+            self.assertEqual(response.code, 400)
+
+
+class MisspeltSetTests(SteeringTestCase):
+    async def test_errors_suggest_the_similar_set(self):
+        for method, path, body in (
+            ("GET", "", None),
+            ("GET", "/show?timer=a", None),
+            ("POST", "/pause", None),
+            ("POST", "/resume", None),
+            ("POST", "/cancel", {"timer": "a"}),
+            ("POST", "/trigger", {"timer": "a"}),
+            ("POST", "/cancel-many", {"prefix": ""}),
+        ):
+            response = await self.request(method, f"/timers/mails{path}", body)
+            self.assertEqual(response.code, 404)
+            self.assertIn("did you mean 'mail'?", response.json()["detail"])
+
+    async def test_a_list_stays_empty_and_gains_a_warning(self):
+        found = await self.read("/timers/mails/list")
+        self.assertIn("did you mean 'mail'?", found.pop("warning"))
+        self.assertEqual(found, await self.read("/timers/mail/list"))
