@@ -88,7 +88,7 @@ class CopiedLimitsTests(SynchronousTestCase):
         self.assertEqual(BATCH_COMMANDS_MAX, Limits().batch_commands)
 
     def test_alert_warns_of_certificates_as_early_as_the_node(self):
-        rules = (files("uring") / "deployment/prometheus/uring.rules.yml").read_text("utf-8")
+        rules = (files("uring.server") / "deployment/prometheus/uring.rules.yml").read_text("utf-8")
         self.assertIn(f"_seconds - time() < {EXPIRY_WARNING_DAYS} * 86400", rules)
         self.assertIn(f"expires within {EXPIRY_WARNING_DAYS} days", rules)
 

@@ -13,6 +13,8 @@ FILES = (
     "uring/py.typed",
     "uring/utils/batching.py",
     "uring/database.py",
+    "uring/core/__init__.py",
+    "uring/utils/__init__.py",
     "uring/errors.py",
     "uring/utils/inputs",
     "uring/core/recipes",

@@ -13,7 +13,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client import LockLost, LockTimeout
 from uring.client.sync import Client
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 @slow

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 class CommandTestCase(SynchronousTestCase):

@@ -9,7 +9,7 @@ from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
 from uring.client.sync import Client
 from uring.core.recipes.timers import Keys, WorkerInfo
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 @slow

@@ -10,7 +10,7 @@ from tests.cli.test_schedules import CommandTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
 from uring.client.sync import Client
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 @slow

@@ -2,7 +2,7 @@
 
 from contrib.cluster import free_ports
 from tests.client import test_hosts
-from tests.integration.base import ProcessTestCase
+from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 
 
@@ -39,7 +39,7 @@ class FirstReadTests(ProcessTestCase):
         """Objects from the time of the import read from the node of a test, and then go back."""
         await self.check("""
             from uring.client.sync import Client
-            from uring.testbed.node import fresh_node
+            from uring.testing.node import fresh_node
             client = Client(address, timeout=60).follow_test_node()
             client.put("tested/a", "real")
             started = client.settings("tested/").start()
@@ -70,7 +70,7 @@ class FirstReadTests(ProcessTestCase):
             import asyncio
             from uring.client.asyncio import Client
             from uring.errors import Unavailable
-            from uring.testbed.node import fresh_node
+            from uring.testing.node import fresh_node
             async def main(node):
                 client = Client(timeout=60)
                 await client.put("config/a", "1")

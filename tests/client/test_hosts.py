@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest
 
-from tests.integration.base import ProcessTestCase
+from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.etcd import shared_etcd
 

@@ -5,7 +5,7 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integration.base import ProcessTestCase
+from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from uring.client.errors import InvalidType
 from uring.client.transport.json_text import decode, encode

@@ -171,13 +171,14 @@ def metrics(text):
 
 def static_surface():
     """Return all lines but those of Python names and metrics."""
-    from uring import errors
     from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
+
+    from uring import errors
     from uring.cli import exit_codes as codes
     from uring.cli.main import main
     from uring.server.options import Options
 
-    description = json.loads(files("uring.api.rest").joinpath("openapi.json").read_bytes())
+    description = json.loads(files("uring.server.api.rest").joinpath("openapi.json").read_bytes())
     return {
         *commands(main),
         *exit_codes(codes),

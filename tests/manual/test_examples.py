@@ -20,7 +20,7 @@ from tests.manual.pages import ROOT, WrongPage, blocks
 from tests.manual.reader import Reader
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 NODE_PORTS, WEB_PORT = (8081, 8082, 8083), 8000
 GUIDES = sorted((ROOT / "docs/guides").rglob("*.md"))

@@ -1,7 +1,8 @@
 """A node on a real disk, whose peers take turns to get its vote and to send it entries.
 
-``python -m tests.raft_node.scripted_peers DIRECTORY vote|append TERM`` prints a line and blocks as soon
-as the node sends its first response of this type in this term.  It can then write nothing more.
+``python -m tests.raft_node.scripted_peers DIRECTORY vote|append TERM`` prints a line and blocks as
+soon as the node sends its first response of this type in this term.  It can then write nothing
+more.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from twisted.internet.utils import getProcessOutputAndValue
 from websockets.sync.client import connect
 
 from contrib.cluster import free_ports
-from tests.integration.base import CommandTestCase
+from tests.end_to_end.base import CommandTestCase
 from tests.releases import jobs
 from tests.releases.contents import TIMEOUT_SECONDS, call, contents, request
 from tests.releases.fixture import (
@@ -340,7 +340,7 @@ class ImportTests(DataTestCase):
             "import sys; from uring.testing import running_node\n"
             "with running_node('--data-dir=raft-leveldb-1'):\n"
             "    import uring.server.plugin, uring.server.process\n"
-            "    print([name for name in sys.modules if name.startswith('uring.format1')])"
+            "    print([it for it in sys.modules if it.startswith('uring.raft_node.format1')])"
         )
         found = await getProcessOutputAndValue(
             sys.executable, ["-c", program], env=None, path=str(self.directory)

@@ -26,7 +26,7 @@ from uring.server.options import Options
 from uring.server.security import secure
 from uring.server.systemd import SystemdNotifier
 
-DEPLOYMENT = SOURCE / "uring" / "deployment"
+DEPLOYMENT = SOURCE / "uring" / "server" / "deployment"
 
 
 class SystemdNotifierTests(SynchronousTestCase):

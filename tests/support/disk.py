@@ -38,7 +38,7 @@ def copy_live(source: Path, target: Path) -> Path:
 
 @define(eq=False)
 class ManualDisk:
-    """Has the interface of ``uring.raft_node.store.disk_thread.DiskThread``; jobs run in order, when told."""
+    """Has the interface of ``DiskThread``; jobs run in order, when told."""
 
     last_duration: float = 0.0
     _jobs: deque[tuple[Callable[[], Any], Callable[[Any], None]]] = field(factory=deque)

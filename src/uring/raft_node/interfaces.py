@@ -31,7 +31,7 @@ class Directory(Protocol):
 
 
 class Thread(Protocol):
-    """Runs jobs in the order of their arrival; see :class:`uring.raft_node.store.disk_thread.DiskThread`."""
+    """Runs jobs in the order of their arrival; see ``store/disk_thread.py``."""
 
     last_duration: float
 

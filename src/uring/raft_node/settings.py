@@ -16,7 +16,7 @@ class NodeSettings:
     address: str
     version: str
     cluster_version: int
-    """The cluster version that the program supports (see uring.raft_node.members.cluster_version)."""
+    """The cluster version that the program supports (see members/cluster_version.py)."""
     cluster_name: str = ""
     """The name of the cluster; empty if it has none."""
     tick: float = 0.05

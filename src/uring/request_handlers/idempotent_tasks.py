@@ -1,7 +1,8 @@
 """Tasks that take effect once, however late a copy of their request arrives.
 
 A task reads, computes and commits a transaction, so its copies would not send the same commands.
-Each of its writes therefore becomes a :class:`~uring.core.keyspace.commands.Step` of the client's call.
+Each of its writes therefore becomes a :class:`~uring.core.keyspace.commands.Step` of the client's
+call.
 
 The record of a finished step does not say which request it belongs to.  So a task first claims its
 idempotency key, in a second record with a digest of the request.

@@ -1,7 +1,7 @@
 """The queues of locks, semaphores and elections, as an operator sees them and breaks them.
 
-:mod:`uring.core.recipes.locks` has their rules.  Locks have no common prefix, so they are found through
-their leases.  Names are given as clients see them, without their key space.
+:mod:`uring.core.recipes.locks` has their rules.  Locks have no common prefix, so they are found
+through their leases.  Names are given as clients see them, without their key space.
 """
 
 from __future__ import annotations

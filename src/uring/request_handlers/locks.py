@@ -1,4 +1,4 @@
-"""The commands of locks on the WebSocket.  :mod:`uring.request_handlers.websocket.locks` carries out Lock."""
+"""The commands of locks on the WebSocket.  ``websocket/locks.py`` carries out Lock."""
 
 from __future__ import annotations
 

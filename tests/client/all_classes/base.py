@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 
 from tests.client.all_classes.flavours import FLAVOURS
 from tests.client.all_classes.relay import NO_WEBSOCKET, OLD_NODE, SHARED, Relay
-from tests.integration.base import ProcessTestCase
+from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 

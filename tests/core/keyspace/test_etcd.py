@@ -11,5 +11,5 @@ from tests.selection import slow
 @slow
 class EtcdTests(SynchronousTestCase):
     def test_random_transactions(self) -> None:
-        """The seed is fixed, so that a failure repeats.  tests.core.keyspace.etcd tries other ones."""
+        """The seed is fixed, so that a failure repeats.  etcd.py tries other ones."""
         self.assertEqual(compare(1500, 849505280), "")

@@ -1,4 +1,4 @@
-"""Transactions and idempotency keys; tests.core.keyspace.test_etcd compares transactions with etcd."""
+"""Transactions and idempotency keys; test_etcd.py compares transactions with etcd."""
 
 from __future__ import annotations
 

@@ -241,7 +241,7 @@ class Fleet:
         seconds = Counter(int(at) for at, _, _ in self.interruptions if at >= since)
         return max((sum(seconds[at + n] for n in range(4)) for at in list(seconds)), default=0)
 
-    # -- the watch (see uring.watch.Sink) --------------------------------------------------------
+    # -- the watch (see uring.core.watch.Sink) ---------------------------------------------------
 
     full = False
 

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.waiting import wait_until
 from uring.client.sync import Client
 from uring.integrations.celery import Scheduler
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 START = datetime(2030, 1, 7, 12, 0, 30, tzinfo=UTC)
 

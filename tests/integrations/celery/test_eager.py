@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.cluster import free_ports
 from uring.integrations.celery import cancel_later, send_later
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 class EagerTests(SynchronousTestCase):

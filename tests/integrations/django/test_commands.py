@@ -12,7 +12,7 @@ from tests.selection import slow
 from tests.support.probes import probe
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.sync import Client
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 WRONG_JOBS = """
 from uring.integrations.django import client

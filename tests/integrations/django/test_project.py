@@ -9,7 +9,7 @@ from tests.manual.pages import ROOT, blocks
 from tests.selection import slow
 from tests.support.postgres import running_postgres
 from uring.client.sync import Client
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 (README_TIMER,) = (it.text for it in blocks((ROOT / "README.md").read_text("utf-8")) if it.test)
 """cases_testing.py runs this."""

@@ -11,7 +11,7 @@ from tests.integrations.django.test_commands import read_until
 from tests.selection import slow
 from tests.support.waiting import wait_until
 from uring.client.sync import Client
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 MAILS = """
 mails = timers("mails")

@@ -11,7 +11,7 @@ from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.postgres import running_postgres
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 class Base(DeclarativeBase):

@@ -17,7 +17,7 @@ from uring.client import GiveUp, RateLimited, Snooze
 from uring.client.assignments import runner
 from uring.client.sync import Client
 from uring.integrations import opentelemetry, sentry
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 @for_all_classes()

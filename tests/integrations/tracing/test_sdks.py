@@ -5,7 +5,7 @@ from pathlib import Path
 
 from tests.integrations.django.manage import PROJECT, ProjectTestCase
 from tests.selection import slow
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 CASES = "tests.integrations.tracing.cases"
 STUCK_JOB = """

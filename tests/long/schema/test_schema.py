@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contrib import RaftClient
-from tests.integration.base import ProcessTestCase
+from tests.end_to_end.base import ProcessTestCase
 from tests.long.schema.runs import EACH, PATIENT, WITH_CONDITIONS, Run, with_conditions, with_tokens
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS

@@ -49,6 +49,6 @@ have no patch:
   harmless here, because the leader first finds the last index at which both logs agree. The first
   Append that a follower accepts in a term therefore removes all conflicting entries.
 - A node starts an election before applying a committed membership change. This can happen only
-  while a node has a backlog of entries to apply, so ``tests/raft_node/raft/test_election.py`` tests the
-  safeguard directly.
+  while a node has a backlog of entries to apply, so ``tests/raft_node/raft/test_election.py`` tests
+  the safeguard directly.
 """

@@ -121,7 +121,7 @@ class _NodeEnd(StringTransport):
 
 @define(eq=False)
 class Socket:
-    """One connection, in which nothing overtakes.  See :class:`uring.utils.runtime.network.Stream`."""
+    """One connection, in which nothing overtakes.  See ``runtime.network.Stream``."""
 
     program: Program
     life: Life

@@ -1,9 +1,9 @@
 """A disk in memory below the real stores: files and databases that forget what was not synced.
 
-``simulated_files`` replaces LevelDB and the file system, so that everything in ``uring.store`` runs
-as it is.  A process that is killed loses nothing that it wrote.  A machine that loses power keeps
-everything that was synced, any of the other sectors of the journal, any of the other batches of
-LevelDB, and any prefix of the changes to the names in a directory that were not synced.
+``simulated_files`` replaces LevelDB and the file system, so that everything in ``raft_node/store``
+runs as it is.  A process that is killed loses nothing that it wrote.  A machine that loses power
+keeps everything that was synced, any of the other sectors of the journal, any of the other batches
+of LevelDB, and any prefix of the changes to the names in a directory that were not synced.
 """
 
 from __future__ import annotations

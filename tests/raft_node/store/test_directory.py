@@ -26,7 +26,10 @@ from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.records import FORMAT, encode
 
 FILES = ["LOCK", "db", "journal"]
-OPEN = "import sys; from uring.raft_node.store.directory import open_directory; open_directory(sys.argv[1], 1)"
+OPEN = (
+    "import sys; from uring.raft_node.store.directory import open_directory; "
+    "open_directory(sys.argv[1], 1)"
+)
 
 
 class CrashNow(BaseException):
@@ -41,7 +44,7 @@ class DocumentTests(DirectoryTestCase):
         commit(directory.state, 10, {b"kgreeting": b"hello"})
         write(directory.log, run(13, 14))
         directory.close()
-        text = (Path(__file__).parents[2] / "docs/internals/disk.md").read_text()
+        text = (Path(__file__).parents[3] / "docs/internals/disk.md").read_text()
         program = text.split("```python\n")[1].split("```")[0]
         command = [sys.executable, "-c", program]
         found = subprocess.run(command, capture_output=True, text=True, cwd=self.base, check=True)

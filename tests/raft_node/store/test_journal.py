@@ -1,4 +1,4 @@
-"""Tests of uring.raft_node.store.journal: the file after a power cut, a failed sync, and a full turn."""
+"""The journal after a power cut, a failed sync, and a full turn."""
 
 from __future__ import annotations
 

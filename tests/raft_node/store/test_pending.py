@@ -1,4 +1,4 @@
-"""Tests of writing the state behind: uring.raft_node.store.pending and its use by uring.raft_node.store.state."""
+"""Tests of writing the state behind: store/pending.py and its use by store/state.py."""
 
 from __future__ import annotations
 

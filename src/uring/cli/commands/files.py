@@ -22,4 +22,4 @@ def files() -> None:
 
     For example: cp "$(uring files)/systemd/uring.service" /etc/systemd/system/
     """
-    click.echo(Path(uring.__file__).parent / "deployment")
+    click.echo(Path(uring.__file__).parent / "server" / "deployment")

@@ -98,7 +98,7 @@ def _cluster(addresses: Sequence[Address]) -> str:
 
 def systemd_unit() -> str:
     """Return the unit of ``uring files``, changed for a key that only root can read."""
-    unit = (files("uring") / "deployment/systemd/uring.service").read_text("utf-8")
+    unit = (files("uring.server") / "deployment/systemd/uring.service").read_text("utf-8")
     # The check needs the key, too, which ExecStartPre= does not get in all versions of systemd.
     unit = re.sub(r"(?m)^ExecStartPre=.*\n", "", unit[unit.index("[Unit]") :])
     unit = re.sub(r"(?m)^# (?:The secret that nodes share).*\n(?:#.*\n)*", "", unit)

@@ -1,7 +1,7 @@
 """A lock's queue of holders and waiters, and this process's place in it.
 
-:mod:`uring.core.recipes.locks` defines the keys.  A key's creation revision is its fencing token, so
-each holder has a greater token than the previous one.
+:mod:`uring.core.recipes.locks` defines the keys.  A key's creation revision is its fencing token,
+so each holder has a greater token than the previous one.
 
 Normally a node manages the queue through the Lock command, and notifies the client when its turn
 comes.  If that command is unavailable, the client lists the queue itself, and watches the key just

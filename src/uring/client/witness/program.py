@@ -76,7 +76,7 @@ _PASSED_ON = {
 
 
 def seconds() -> float:
-    """Return the monotonic time, from the same clock as :func:`uring.utils.runtime.base.monotonic`."""
+    """Return the monotonic time, from the same clock as ``utils/runtime/base.py``."""
     return time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 

@@ -1,9 +1,9 @@
 """Leases: keys that are deleted when nobody renews their lease.
 
 The state contains no time.  A lease is a record of its length and of the number of its renewals in
-the log.  The leader measures the time (uring.raft_node.maintenance.lease_expiry) and proposes the end.
-The end names this number, so that a later renewal in the log wins.  It also names the leader's
-term, because a later leader may have confirmed renewals without the log
+the log.  The leader measures the time (uring.raft_node.maintenance.lease_expiry) and proposes the
+end.  The end names this number, so that a later renewal in the log wins.  It also names the
+leader's term, because a later leader may have confirmed renewals without the log
 (uring.raft_node.requests.lease_renewals).
 
 The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For

@@ -1,8 +1,8 @@
 """Small transactions: those without nesting and ranges that read and replace few bytes.
 
 Locks, jobs and Kubernetes send these.  They cannot exceed a budget, so they need fewer checks than
-in :mod:`uring.core.keyspace.txn`.  The outcome and the counted work are the same, because replicas of
-other releases may take either path.  All refusals are left to that module.
+in :mod:`uring.core.keyspace.txn`.  The outcome and the counted work are the same, because replicas
+of other releases may take either path.  All refusals are left to that module.
 """
 
 from __future__ import annotations

@@ -101,7 +101,7 @@ class Applied(Struct, frozen=True):
     """Whether the commands without a result must be proposed again, because this entry or an
     earlier one of the same proposer has used up its budget, or an earlier one is missing."""
     has_omitted: bool = False
-    """Whether results lack values, which :func:`uring.core.keyspace.omitted_values.complete` reads."""
+    """Whether results lack values, which ``omitted_values.complete`` reads."""
 
 
 @frozen

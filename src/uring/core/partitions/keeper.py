@@ -255,7 +255,7 @@ class Keeper:
         self._settled[name] = workers
         return frozenset()
 
-    # -- the watch (see uring.watch.Sink) --------------------------------------------------------
+    # -- the watch (see uring.core.watch.Sink) ---------------------------------------------------
 
     full = False
 

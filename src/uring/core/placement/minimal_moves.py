@@ -48,8 +48,8 @@ def rearrange(
     ``loads`` is slot -> number of vnodes in ``owners``, which may include nodes that are removed.
     The first nodes of a ring and the removal of the last ones cause no moves.
 
-    :mod:`uring.raft_node.format1.placement` needs the results of release 0.1.0 from this function, with its
-    own ``search``.  If they have to change, move a copy of the present algorithm there.
+    :mod:`uring.raft_node.format1.placement` needs the results of release 0.1.0 from this function,
+    with its own ``search``.  If they have to change, move a copy of the present algorithm there.
     """
     size = len(owners)
     if not nodes:

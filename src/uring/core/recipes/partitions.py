@@ -14,8 +14,9 @@ For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
   its partitions wait for it until the lease of this key ends.
 - ``paused``: the partitions that an operator has paused.
 - ``keeper/...``: the keeper's notes, which the next keeper needs: ``crashes``
-  (:mod:`uring.core.partitions.probation`), ``loads`` and ``samples/N`` (:mod:`uring.core.partitions.loads`),
-  and ``moves`` (:mod:`uring.core.partitions.move_history`).  Single ownership depends on none of them.
+  (:mod:`uring.core.partitions.probation`), ``loads`` and ``samples/N``
+  (:mod:`uring.core.partitions.loads`), and ``moves`` (:mod:`uring.core.partitions.move_history`).
+  Single ownership depends on none of them.
 """
 
 from __future__ import annotations

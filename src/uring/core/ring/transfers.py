@@ -1,9 +1,9 @@
 """Hand-offs that a worker begins, and then finishes or cancels, as in the first release.
 
-Present workers need only :mod:`uring.core.ring.handoffs`.  A transfer adds a key that is attached to the
-lease of the owner.  The hand-off can be finished only while this key exists, so a worker that has
-cancelled it can serve the vnode again.  The keys are outside of the ring's range, where nodes of
-the second release would not understand them.
+Present workers need only :mod:`uring.core.ring.handoffs`.  A transfer adds a key that is attached
+to the lease of the owner.  The hand-off can be finished only while this key exists, so a worker
+that has cancelled it can serve the vnode again.  The keys are outside of the ring's range, where
+nodes of the second release would not understand them.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from uring.integrations.django.schedules import ScheduledJob
 from uring.integrations.django.timer_sets import Handler
 
 if TYPE_CHECKING:
-    from uring.testbed.node import UringNode
+    from uring.testing.node import UringNode
 
     _Base = TestCase
 else:
@@ -125,7 +125,7 @@ def run_job(
 
 def _fresh_node() -> AbstractContextManager[UringNode]:
     try:
-        from uring.testbed.node import fresh_node
+        from uring.testing.node import fresh_node
     except ModuleNotFoundError as error:
         raise ImportError(
             "a test node needs the full uring package, but only the client is installed"

@@ -80,7 +80,7 @@ class BackupReader:
 
     @property
     def has_format_1(self) -> bool:
-        """Whether :mod:`uring.raft_node.format1` must convert the records.  The manifest does not tell."""
+        """Whether ``format1`` must convert the records.  The manifest does not tell."""
         return self._first_chunk.startswith(_FIRST_KEY_OF_FORMAT_1, 2 * _LENGTH.size)
 
     def chunks(self) -> Iterator[bytes]:

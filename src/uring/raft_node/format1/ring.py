@@ -125,7 +125,7 @@ def _decode_page(page: bytes) -> Owners:
 
 
 def store(ring: Ring, keyspace: Keyspace) -> None:
-    """Write the keys that :mod:`uring.core.ring.model` and :mod:`uring.core.ring.transfers` describe."""
+    """Write the keys that ``core/ring/model.py`` and ``transfers.py`` describe."""
     nodes, leaving = (
         tuple(replace(node, is_worker=node.name in ring.workers) for node in each)
         for each in (ring.definition.nodes, ring.definition.leaving)

@@ -1,8 +1,9 @@
 """Noticing a member that has returned with an older copy of its data directory.
 
 A copy has the instance ID of the original, so its hello is accepted.  The Raft core notices it only
-if the leader has not changed, or if the logs contradict each other (:mod:`uring.raft_node.raft.divergence`).
-Therefore, every node also remembers how far each directory has applied the log, and tells it so.
+if the leader has not changed, or if the logs contradict each other
+(:mod:`uring.raft_node.raft.divergence`).  Therefore, every node also remembers how far each
+directory has applied the log, and tells it so.
 """
 
 from __future__ import annotations

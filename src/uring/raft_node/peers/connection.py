@@ -50,9 +50,9 @@ class PeerConnection(Protocol):
     """A connection that this node has dialled (``dialled`` is the address) or accepted (None).
 
     The dialling side sends its hello first, then the accepting side.  If there is a shared secret,
-    both sides then send a proof (see :mod:`uring.raft_node.peers.shared_secret`), and only after that is the
-    content of the hellos checked.  Finally the dialling side confirms with an empty frame of
-    messages, so that both sides know that they have accepted each other.
+    both sides then send a proof (see :mod:`uring.raft_node.peers.shared_secret`), and only after
+    that is the content of the hellos checked.  Finally the dialling side confirms with an empty
+    frame of messages, so that both sides know that they have accepted each other.
     """
 
     def __init__(self, owner: Any, dialled: str | None) -> None:

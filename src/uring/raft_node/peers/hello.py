@@ -62,7 +62,7 @@ class HelloRefused(Struct, frozen=True, array_like=True, tag="R"):
 
 
 class Proof(Struct, frozen=True, array_like=True, tag="P"):
-    """The proof that the sender has the shared secret (see :mod:`uring.raft_node.peers.shared_secret`)."""
+    """The proof that the sender has the shared secret (see ``shared_secret.py``)."""
 
     mac: Annotated[bytes, Meta(min_length=32, max_length=32)]
 

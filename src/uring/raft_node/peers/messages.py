@@ -125,7 +125,7 @@ class SnapshotAck(_Addressed, frozen=True, kw_only=True):
 
 
 class Report(_Addressed, frozen=True, kw_only=True):
-    """The sender's clock and health (``body``, see :mod:`uring.raft_node.monitoring.health_reports`).
+    """The sender's clock and health (``body``, see ``monitoring/health_reports.py``).
 
     ``stamp`` is the time at the sender, ``echo`` the last stamp that it received from the receiver,
     and ``held`` the time since then, all in microseconds: each side can calculate the round trip.

@@ -2,9 +2,9 @@
 
 Start with ``rawnode.py``.
 
-The owner of a :class:`~uring.raft_node.raft.rawnode.RawNode` feeds it ticks, messages and proposals, and
-takes one :class:`~uring.raft_node.raft.ready.Ready` at a time.  The parts of a Ready are processed in
-parallel (thesis 10.2.1):
+The owner of a :class:`~uring.raft_node.raft.rawnode.RawNode` feeds it ticks, messages and
+proposals, and takes one :class:`~uring.raft_node.raft.ready.Ready` at a time.  The parts of a Ready
+are processed in parallel (thesis 10.2.1):
 
 - ``messages`` are sent at once; after sending an InstallSnapshot call ``report_snapshot``.
 - ``append`` is written in one atomic batch: the snapshot, then the entries and the hard state.

@@ -24,7 +24,7 @@ class InvariantViolation(Exception):
 
 
 class LogDiverged(InvariantViolation):
-    """A violation that a lost or copied disk explains; see :mod:`uring.raft_node.raft.divergence`."""
+    """A violation that a lost or copied disk explains; see ``divergence.py``."""
 
 
 def violated(section: str, text: str) -> NoReturn:

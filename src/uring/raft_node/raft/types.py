@@ -37,8 +37,9 @@ class EntryKind(enum.IntEnum):
 class Entry:
     """An entry of the replicated log; ``data`` is opaque to the core.
 
-    ``record`` is the encoded form (see :mod:`uring.raft_node.raft.encoding`).  The disk and every follower
-    get the same bytes, so an entry is encoded only once.  Only tests of the core leave it out.
+    ``record`` is the encoded form (see :mod:`uring.raft_node.raft.encoding`).  The disk and every
+    follower get the same bytes, so an entry is encoded only once.  Only tests of the core leave it
+    out.
     """
 
     term: int

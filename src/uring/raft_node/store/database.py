@@ -13,7 +13,6 @@ from typing import NamedTuple
 
 from attrs import define, field
 
-from uring.utils.batching import batched
 from uring.raft_node.store.failures import Health
 from uring.raft_node.store.leveldb import (
     MIB,
@@ -27,6 +26,7 @@ from uring.raft_node.store.leveldb import (
 from uring.raft_node.store.records import APPENDED_END, COVERED, DATA
 from uring.raft_node.store.tombstones import Gaps
 from uring.raft_node.store.value_log import Files, ValueLog, resolve
+from uring.utils.batching import batched
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
 """The minimum number of keys for which an iterator is used, and the iterator's time-out."""

@@ -103,7 +103,7 @@ class DataDirectory:
 
 
 def has_format_1(path: Path) -> bool:
-    """Tell whether :mod:`uring.raft_node.format1` must convert the directory, or complete its conversion."""
+    """Tell whether ``format1`` must convert the directory, or complete its conversion."""
     # Users may have a folder "log" of their own, so only a database with this name counts.
     return any(os.path.exists(path / name) for name in ("log/CURRENT", "state", CONVERTING))
 

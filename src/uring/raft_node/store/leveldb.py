@@ -68,7 +68,8 @@ class LevelDB(Readable, Protocol):
 def open_database(path: Path, *, create: bool = False) -> LevelDB:
     """Open a LevelDB as it was last flushed, or create it at a path that does not exist.
 
-    Raises :exc:`plyvel.Error`, :exc:`OSError` or :exc:`uring.raft_node.store.failures.StoreDamaged`.
+    Raises :exc:`plyvel.Error`, :exc:`OSError` or
+    :exc:`uring.raft_node.store.failures.StoreDamaged`.
     """
     if create:
         path.mkdir(DIRECTORY_MODE, exist_ok=True)  # LevelDB has no option for modes

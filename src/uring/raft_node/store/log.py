@@ -226,8 +226,8 @@ class LogStore:
         """Return the job that stores the hard state and the entries of one Ready.
 
         Entries replace those that the log has from the same index on.  Raises
-        :exc:`StoreFailed`, :exc:`uring.raft_node.store.journal.JournalFull` if the database must be flushed
-        first, and :exc:`ValueError` for entries that do not follow the log.
+        :exc:`StoreFailed`, :exc:`uring.raft_node.store.journal.JournalFull` if the database must be
+        flushed first, and :exc:`ValueError` for entries that do not follow the log.
         """
         self.database.health.check()
         first = entries[0].index if entries else 0

@@ -2,8 +2,8 @@
 
 Integers in keys are big-endian, so that keys sort by number.  Small records are MessagePack after a
 CRC-32 of the key and the content.  Log entries have a checksum of their own (see
-:mod:`uring.raft_node.raft.encoding`).  The replicated state relies on LevelDB's block checksums, which are
-verified by every read.
+:mod:`uring.raft_node.raft.encoding`).  The replicated state relies on LevelDB's block checksums,
+which are verified by every read.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """A fast decoder and encoder for the most common commands: Put and Get of text, without conditions.
 
-All other messages, including invalid ones, are left to :mod:`uring.request_handlers.websocket_messages`.
-The requests and the replies are the same as those of :mod:`uring.request_handlers.kv`.
+All other messages, including invalid ones, are left to
+:mod:`uring.request_handlers.websocket_messages`.  The requests and the replies are the same as
+those of :mod:`uring.request_handlers.kv`.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ class _Connection:
 
 
 class HttpClient:
-    """See :class:`uring.utils.runtime.network.Http`.  ``on_data`` is called when any bytes arrive."""
+    """See ``network.Http``.  ``on_data`` is called when any bytes arrive."""
 
     def __init__(
         self, runtime: Runtime, network: Route, on_data: Callable[[], None] = lambda: None

@@ -20,7 +20,7 @@ from uring.integrations.django.models import Fence
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.testing import run_job
 from uring.integrations.sql.atomic_jobs import UnfinishedHooks
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 DUE = datetime(2030, 1, 1, 2, tzinfo=UTC)
 NEVER = "0 0 29 2 *"

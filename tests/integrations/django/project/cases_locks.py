@@ -15,7 +15,7 @@ from uring.integrations.django import atomic_lock, client
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection
 from uring.integrations.django.models import Fence
 from uring.integrations.sql import fence_table
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 IS_SQLITE = connection.vendor == "sqlite"
 

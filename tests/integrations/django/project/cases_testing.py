@@ -16,7 +16,7 @@ from uring.errors import NotFound
 from uring.integrations.django import atomic_lock, client
 from uring.integrations.django.registry import jobs
 from uring.integrations.django.testing import UringMixin, run_job
-from uring.testbed.node import fresh_node
+from uring.testing.node import fresh_node
 
 
 class MixinTests(UringMixin, TestCase):

@@ -112,7 +112,7 @@ class WatchStream:
 
 @define(eq=False)
 class Watcher:
-    """Sends the events of one watch.  Implements :class:`uring.watch.Sink`."""
+    """Sends the events of one watch.  Implements :class:`uring.core.watch.Sink`."""
 
     owner: WatchStream
     request: m.WatchCreateRequest

@@ -1,0 +1,140 @@
+"""The ``uring_node`` object that tests use, and the subprocess that runs the node behind it."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import timedelta
+from typing import Any
+
+from attrs import frozen
+
+from uring.client.argument_checks import check_seconds
+from uring.client.endpoint_override import redirected_to
+from uring.client.jobs import time_travel
+from uring.client.locks.holders import holders_of
+from uring.client.locks.queue import queue_of
+from uring.client.sync import Client
+from uring.errors import NotFound
+from uring.testing.advance import advance
+
+
+class Host:
+    """A subprocess that runs test nodes, one at a time.
+
+    The nodes cannot run in the test process, where Twisted's reactor would conflict with forks,
+    gevent and other reactors.
+    """
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._process = subprocess.Popen(
+            [sys.executable, "-P", "-m", "uring.testing.host"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,  # after Ctrl-C, the tests still clean up
+        )
+        atexit.register(self._end)
+
+    @property
+    def is_usable(self) -> bool:
+        return self._pid == os.getpid() and self._process.poll() is None
+
+    def _end(self) -> None:
+        if self.is_usable:
+            self._process.communicate("\n")  # a forked child may keep the pipe open
+
+    def ask(self, command: str) -> list[str]:
+        assert self._process.stdin is not None and self._process.stdout is not None
+        print(command, file=self._process.stdin, flush=True)
+        answer = self._process.stdout.readline()
+        if not answer:
+            raise RuntimeError("the uring_node process has exited; its error is on stderr")
+        return str(answer).split()
+
+
+_idle_hosts: list[Host] = []
+
+
+@contextmanager
+def fresh_node() -> Iterator[UringNode]:
+    """Run an empty node for the duration of the block.  Clients without endpoints connect to it."""
+    _idle_hosts[:] = [each for each in _idle_hosts if each.is_usable]
+    host = _idle_hosts.pop() if _idle_hosts else Host()
+    endpoint, etcd = host.ask("create")
+    try:
+        with redirected_to(endpoint):
+            yield UringNode(endpoint, etcd, host)
+    finally:
+        time_travel.offsets.pop(time_travel.TestNode(endpoint, etcd), None)
+        if host.is_usable:
+            host.ask("remove")
+            _idle_hosts.append(host)
+
+
+@frozen
+class UringNode:
+    """An empty node for one test, which can also simulate elapsed time, lost locks and outages.
+
+    Get one from pytest's ``uring_node`` fixture, or from Django's ``UringMixin``.
+
+    :ivar endpoint: The ``host:port`` for uring clients.
+    :ivar etcd: The ``host:port`` for etcd clients.
+    """
+
+    endpoint: str
+    etcd: str
+    _host: Host
+
+    def advance(
+        self, delta: timedelta | float = 0, *, timeout: float | timedelta = 30, **units: float
+    ) -> Any:
+        """Advance the clock of this process's schedules and timers, and wait for due jobs to run.
+
+        Only clients that use this node are affected.
+
+        Pass a number of seconds, a ``timedelta``, or timedelta's keyword arguments, as in
+        ``advance(days=1)``.  In an asyncio test, await the result.  Raises TimeoutError if jobs are
+        still due after ``timeout`` seconds.
+        """
+        seconds = delta.total_seconds() if isinstance(delta, timedelta) else delta
+        seconds = check_seconds("the time to advance", seconds + timedelta(**units).total_seconds())
+        timeout = check_seconds("timeout", timeout)
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            return self._advance(seconds, timeout)
+        return asyncio.to_thread(self._advance, seconds, timeout)  # the jobs need the loop
+
+    def _advance(self, seconds: float, timeout: float) -> None:
+        advance(time_travel.TestNode(self.endpoint, self.etcd), seconds, timeout)
+
+    def take_away(self, lock_name: str) -> None:
+        """Make the current holders of a lock, or the leader of an election, lose it.
+
+        This revokes their leases.  Raises NotFound if nobody holds ``lock_name``.
+        """
+        with Client(self.endpoint) as client:
+            queue = queue_of(lock_name, client.keys(f"{lock_name}/"))
+            if not queue:
+                raise NotFound(f"nobody holds the lock {lock_name!r}")
+            for item in holders_of(queue):
+                client.revoke(item.lease)
+
+    @contextmanager
+    def unreachable(self) -> Iterator[None]:
+        """Return a context manager that simulates an outage.
+
+        The node is stopped for the duration of the block, and then restarted with its data intact.
+        """
+        self._host.ask("stop")
+        try:
+            yield
+        finally:
+            self._host.ask("start")

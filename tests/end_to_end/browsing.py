@@ -1,0 +1,79 @@
+"""Shared by the tests of the dashboard: a browser, and actions on the page."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from tests.end_to_end.base import ProcessTestCase
+from tests.support.browser import Browser, Page, find_browser
+from uring.client import Client, Lock
+
+PHONE, DESKTOP = (390, 844), (1440, 900)
+EVIL = "<img src=x onerror=document.title='owned'>"
+KEY_CODES = {"Tab": 9, "Escape": 27, "Home": 36, "ArrowRight": 39}
+NOTE_ERRORS = """
+window.errors = [];
+addEventListener("error", (event) => errors.push(event.error?.stack ?? event.message));
+addEventListener("unhandledrejection", (event) => errors.push(event.reason?.stack));
+"""
+
+
+class BrowserTestCase(ProcessTestCase):
+    """Looks at nodes with a browser that ends with the test."""
+
+    def setUp(self) -> None:
+        find_browser()
+        super().setUp()
+
+    async def opened(self, address: str) -> Page:
+        """Return the dashboard of the node at ``address``."""
+        browser = Browser(self.reactor, self.directory)
+        self.addCleanup(browser.kill)
+        page = await browser.open("about:blank")
+        await page.look_like(*DESKTOP)
+        await page.command("Page.enable")
+        await page.command("Page.addScriptToEvaluateOnNewDocument", source=NOTE_ERRORS)
+        await page.go(f"http://{address}/")
+        self.addCleanup(lambda: Deferred.fromCoroutine(self._check_errors(page)))
+        return page
+
+    async def _check_errors(self, page: Page) -> None:
+        self.assertEqual(await page.evaluate("window.errors ?? []"), [])
+
+    async def press(self, page: Page, *keys: str) -> None:
+        """Press keys that type no text, such as Tab."""
+        for key in keys:
+            for kind in ("keyDown", "keyUp"):
+                about = {"key": key, "code": key, "windowsVirtualKeyCode": KEY_CODES[key]}
+                await page.command("Input.dispatchKeyEvent", type=kind, **about)
+
+    async def until_in(self, page: Page, selector: str, *parts: str) -> str:
+        """Wait until an element shows all ``parts``; return all its text."""
+        text = f"document.querySelector({json.dumps(selector)}).innerText"
+        for part in parts:
+            await page.until(f"{text}.includes({json.dumps(part)})")
+        return str(await page.evaluate(text))
+
+    def client(self, address: str, token: str | None = None) -> Client:
+        """Return a client that is closed with the test."""
+        client = Client(address, token=token)
+        self.addCleanup(lambda: client.close())
+        return client
+
+    async def held(self, lock: Lock) -> Lock:
+        """Acquire a lock for the rest of the test."""
+        await lock.acquire()
+        self.addCleanup(lock.release)
+        return lock
+
+    async def choose(self, page: Page, text: str) -> None:
+        """Click the folder or key whose name contains ``text``."""
+        entry = f"[...document.querySelectorAll('#keys button')].find((e) => e.title.includes({json.dumps(text)}))"  # noqa: E501
+        await page.until(f"{entry} !== undefined")
+        await page.evaluate(f"{entry}.click()")
+
+    async def is_hidden(self, page: Page, name: str) -> Any:
+        return await page.evaluate(f"document.getElementById({json.dumps(name)}).hidden")

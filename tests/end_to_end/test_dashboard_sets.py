@@ -1,0 +1,160 @@
+"""The dashboard leads an operator to the set of timers that is in trouble, and steers it."""
+
+from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
+from tests.selection import slow
+from tests.support.job_keys import timer_keys
+from uring.client.transactions import put_op
+from uring.core.recipes.timers import Keys, WorkerInfo
+
+TRACEBACK = """Traceback (most recent call last):
+  File "/env/site-packages/shop/jobs.py", line 3, in deliver
+    post(run)
+  File "/env/site-packages/shop/hooks.py", line 9, in post
+    httpx.post(url)
+  File "/env/site-packages/httpx/_api.py", line 1, in post
+    return request()
+           ^^^^^^^^^
+  File "/usr/lib/python3.11/socket.py", line 2, in connect
+    raise error
+OSError: no route
+"""
+
+
+@slow
+class SetPageTests(BrowserTestCase):
+    async def start_node(self):
+        self.address = (await self.formed(1)).servers[0].address
+        self.node = self.client(self.address)
+
+    async def store(self, *all_keys):
+        for keys in all_keys:
+            await self.node.txn(then=[put_op(*each) for each in keys.items()])
+
+    async def confirm(self, page, *parts):
+        await page.until("document.getElementById('confirm').open")
+        await self.until_in(page, "#confirm", *parts)
+        await page.click("#confirm-yes")
+
+    async def waiting(self, set_name):
+        return {each.name for each in await self.node.timers(set_name).list()}
+
+    async def test_an_incident_is_handled_in_at_most_eight_clicks(self):
+        await self.start_node()
+        for number in range(19):
+            await self.node.timers(f"set-{number}").set("later", after=3600)
+        await self.store(timer_keys("set-3", "slightly late", -60))
+        hooks = self.node.timers("webhooks")
+        doomed = [f"tenant/7/{number}" for number in range(450)]
+        await hooks.set_many({name: {"after": 3600} for name in doomed})
+        await self.store(timer_keys("webhooks", "tenant/70/1", -900))
+        page = await self.opened(self.address)
+        await page.evaluate("window.clicks = 0; addEventListener('mousedown', () => clicks++)")
+
+        await self.until_in(page, "#timer-list", "webhooks", "Late by up to 15 min")
+        await page.click("#timer-list li:first-child a")
+        await page.click("#set-actions [aria-label='Pause webhooks']")
+        await self.confirm(page, "Pause the timers of webhooks?")
+        await self.until_in(page, "#one-set", "This set was paused at", "1 due timer waits")
+        await page.type("#cancel-prefix", "tenant/7/")
+        await page.click("#cancel-action button")
+        await self.confirm(page, "Cancel 450 timers of webhooks", "tenant/7/", "outbox")
+        await self.until_in(page, "#toast", "450 timers are cancelled.")
+        await page.click("#set-actions [aria-label='Resume webhooks']")
+        await self.until_in(page, "#one-set", "Late by up to")
+
+        self.assertLessEqual(await page.evaluate("clicks"), 8)
+        self.assertEqual(await self.waiting("webhooks"), {"tenant/70/1"})
+
+    async def test_only_a_confirmation_cancels_the_timers_of_a_key(self):
+        await self.start_node()
+        await self.store(
+            timer_keys("mail", "a", 60, concurrency_key=EVIL), timer_keys("mail", "b", 60)
+        )
+        page = await self.opened(self.address)
+        await page.look_like(*PHONE)
+        await page.evaluate("location.hash = '#jobs?set=mail'")
+        await page.click("#cancel-action button")
+        await self.until_in(page, "#confirm", "Cancel 2 timers", "all timers of the set")
+        await page.click("#confirm-no")
+        await page.type("#cancel-key", EVIL)
+        await page.click("#cancel-action button")
+        await self.confirm(page, "Cancel 1 timer of mail", EVIL)
+        await self.until_in(page, "#toast", "1 timer is cancelled.")
+        self.assertEqual(await self.waiting("mail"), {"b"})
+        await page.click("#cancel-action button")
+        await self.until_in(page, "#toast", "No timer matches.")
+        self.assertEqual(await page.evaluate("document.images.length"), 0)
+        self.assertEqual(await page.evaluate("document.documentElement.scrollWidth"), PHONE[0])
+
+    async def test_cancelling_after_a_search_spares_the_other_timers(self):
+        await self.start_node()
+        await self.store(timer_keys("mail", "a/1", 60), timer_keys("mail", "b/1", 60))
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?set=mail'")
+        await self.until_in(page, "#job-timer-list", "b/1")
+        await page.type("#job-search", "a/")
+        await page.until("!document.getElementById('job-timer-list').innerText.includes('b/1')")
+        await page.click("#cancel-action button")
+        await self.confirm(page, "of mail")
+        await self.until_in(page, "#toast", "cancelled.")
+        self.assertEqual(await self.waiting("mail"), {"b/1"})
+
+    async def test_a_pause_names_the_workers_that_ignore_it(self):
+        await self.start_node()
+        lease = await self.node.grant(600)
+        await self.node.put(Keys("mail").worker_key(lease), WorkerInfo(EVIL).encode(), lease=lease)
+        page = await self.opened(self.address)
+        await page.click("#timer-list a")
+        await page.click("#set-actions button")
+        await self.confirm(page)
+        await self.until_in(page, "#toast", "too old to pause", EVIL)
+        await page.command("Page.reload")
+        await self.until_in(page, "#one-set", "too old to pause", EVIL)
+
+    async def test_the_counts_of_a_set_tell_retrying_timers_from_given_up_ones(self):
+        await self.start_node()
+        failure = {"error": "OSError: no route", "attempts": 1}
+        await self.store(
+            timer_keys("mail", "hopeful", 600, **failure),
+            timer_keys("mail", "hopeless", -60, failed=True, **failure),
+        )
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs'")
+        await page.click("[aria-label='1 given up in mail']")
+        await page.until("!document.getElementById('job-timer-list').innerText.includes('hopeful')")
+        await self.until_in(page, "#job-timer-list", "hopeless", "given up")
+        await page.click("#job-states [value=retrying]")
+        self.assertNotIn("hopeless", await self.until_in(page, "#job-timer-list", "hopeful"))
+
+    async def test_a_read_token_cannot_steer_a_set(self):
+        await self.start_node()
+        await self.store(timer_keys("mail", "a", 60))
+        admin = self.client(self.address, token=(await self.node.add_token("admin"))["token"])
+        token = (await admin.add_token("read", "viewer"))["token"]
+        page = await self.opened(self.address)
+        await page.until_text("Sign in")
+        await page.type("#token", token)
+        await page.press_enter()
+        await page.evaluate("location.hash = '#jobs?set=mail'")
+        await page.until("document.querySelectorAll('#one-set [aria-disabled]').length === 2")
+
+    async def test_a_misspelt_set_is_reported_and_the_badge_leads_to_the_problem(self):
+        await self.start_node()
+        await self.store(timer_keys("webhooks", "a", -600))
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?set=webhoks'")
+        await self.until_in(page, "#set-missing", "webhoks", "webhooks")
+        await page.click("#health button")
+        await page.until("document.activeElement.id === 'timers'")
+
+    async def test_a_timer_shows_its_own_frames_and_folds_those_of_libraries(self):
+        await self.start_node()
+        failure = {"error": "OSError: no route", "traceback": TRACEBACK, "attempts": 1}
+        await self.store(timer_keys("mail", "a", 60, snoozes=2, **failure))
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?set=mail&timer=a'")
+        text = await page.until_text("shop/hooks.py", "[2 frames of libraries]")
+        self.assertNotIn("_api.py", text)
+        self.assertIn("Snoozes\n2", text)
+        await page.click("#job summary")
+        await self.until_in(page, "#job", "httpx/_api.py")
