@@ -16,52 +16,29 @@ import uring
 PACKAGE = Path(uring.__file__).parent
 PLUGIN = PACKAGE.parent / "twisted" / "plugins" / "uring_plugin.py"
 
-PACKAGES: dict[str, str] = {
-    "batching": "",
-    "errors": "",
-    "inputs": "",
-    "raft": "",
-    "keyspace": "",
-    "placement": "",
-    "etcd_protocol": "",
-    "recipes": "errors",
-    "diagnosis": "errors inputs.certificate_renewal recipes",
-    "net": "",
-    "runtime": "errors inputs",
-    "store": "batching errors raft",
-    "peers": "errors inputs net raft runtime.twisted_hostnames",
-    "watch": "errors keyspace",
-    "auth": "errors keyspace",
-    "engine": "auth errors keyspace watch",
-    "partitions": "batching engine errors keyspace placement recipes watch",
-    "ring": "auth engine errors keyspace placement watch",
-    "node": "auth batching engine errors keyspace peers raft recipes store watch",
-    "format1": "auth keyspace node.backup node.members.member placement raft ring store",
-    "api": """auth batching diagnosis engine errors etcd_protocol inputs.misspellings keyspace net
-        partitions placement recipes ring watch""",
-    "etcd_engine": """api auth engine errors etcd_protocol inputs keyspace net partitions recipes
-        ring runtime watch""",
-    "client": "batching errors inputs recipes runtime",
-    "server": """api auth diagnosis engine errors etcd_engine format1 inputs keyspace net node
-        partitions peers raft recipes ring store""",
-    "cli": """auth.tokens batching client diagnosis errors etcd_engine.address etcd_engine.grpc
-        etcd_protocol inputs keyspace.limits node.backup node.monitoring.disk_probe peers.address
-        peers.certificate_names recipes runtime server store""",
-    "testbed": "client engine errors runtime server",
-    "testing": "testbed",
-    "pytest_plugin": "client testbed",
-    "integrations": "batching client errors inputs recipes runtime testbed testing",
-    "database": "integrations",
-    "service": "server",
-    "options": "server",
-    "recover": "cli",
-    "__main__": "cli",
-}
-"""Packages and modules of ``uring``, from the lowest up, each with its permitted imports."""
+ARCHITECTURE = Path(__file__).parents[1] / "docs" / "internals" / "architecture.md"
+
+
+def read_packages() -> dict[str, list[str]]:
+    """Return the permitted imports of each package in the manual's table, from the lowest up."""
+
+    def names(cell: str) -> list[str]:
+        paths = re.findall(r"`(.+?)`", cell)
+        return ["uring." + path.removesuffix(".py").replace("/", ".") for path in paths]
+
+    table = ARCHITECTURE.read_text("utf-8").partition("| may import |")[2].partition("\n\n")[0]
+    rows = [line.split("|") for line in reversed(table.strip().splitlines())]
+    return {package: names(row[3]) for row in rows for package in reversed(names(row[1]))}
+
+
+PACKAGES = read_packages()
+
+GROUPS = ("uring", "uring.core", "uring.utils")
+"""Packages whose ``__init__.py`` imports nothing, because the client wheel has only some parts."""
 
 ETCD_CLIENT = (
     ("uring.client.etcd",),
-    ("uring.api", "uring.engine", "uring.etcd_engine", "uring.keyspace"),
+    ("uring.request_handlers", "uring.etcd_engine", "uring.core.engine", "uring.core.keyspace"),
 )
 """The part of the client for ``etcd://`` addresses, and the lower packages that only it imports.
 
@@ -97,16 +74,16 @@ FILES = ("uring.service",)
 """Names of files that look like modules."""
 
 PURE = (
-    "uring.raft",
-    "uring.keyspace",
-    "uring.placement",
-    "uring.partitions.ownership_changes",
-    "uring.recipes",
-    "uring.ring.plans",
+    "uring.raft_node.raft",
+    "uring.core.keyspace",
+    "uring.core.placement",
+    "uring.core.partitions.ownership_changes",
+    "uring.core.recipes",
+    "uring.core.ring.plans",
 )
 """Packages without input, output and time."""
 
-CALENDAR = ("uring.recipes.due_times", "datetime")
+CALENDAR = ("uring.core.recipes.due_times", "datetime")
 """A pure module that computes with dates, and is given the time."""
 
 IMPURE = frozenset(
@@ -192,8 +169,8 @@ def named_module(text: object, known: frozenset[str]) -> Iterator[str]:
 
 
 def package_of(module: str) -> str:
-    """Return the name in :data:`PACKAGES` that ``module`` belongs to; "" for ``uring`` itself."""
-    return "".join(module.split(".")[1:2])
+    """Return the innermost name in :data:`PACKAGES` that ``module`` belongs to, or ""."""
+    return max((name for name in PACKAGES if below(module, [name])), key=len, default="")
 
 
 def below(name: str, packages: Iterable[str]) -> bool:
@@ -208,8 +185,11 @@ def is_for_etcd(module: str, target: str) -> bool:
 def may_import(module: str, target: str) -> bool:
     """Tell whether ``module`` may import ``target``; both are modules of the project."""
     package = package_of(module)
-    permitted = (f"uring.{name}" for name in PACKAGES.get(package, "").split())
-    return package_of(target) in ("", package) or below(target, permitted)
+    if target in GROUPS or package_of(target) == package:
+        return True
+    order = ["", *PACKAGES]
+    is_lower = order.index(package_of(target)) < order.index(package)
+    return is_lower and below(target, PACKAGES[package])
 
 
 def reactor_imports(source: str) -> Iterator[int]:
@@ -260,13 +240,12 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(wrong, [])
 
     def test_order_of_packages(self) -> None:
-        """The table has every package, and each may import only those that stand before it."""
+        """The table has every package, and each may import only those that are below it."""
         order = list(PACKAGES)
-        self.assertEqual({package_of(module) for module in self.modules} - {""}, set(order))
+        self.assertEqual({package_of(module) for module in self.known - {*GROUPS}}, set(order))
         for place, (package, others) in enumerate(PACKAGES.items()):
-            for other in others.split():
-                lower = order.index(other.partition(".")[0])
-                self.assertLess(lower, place, f"{package} -> {other}")
+            for other in others:
+                self.assertTrue(any(below(it, [other]) for it in order[:place]), (package, other))
 
     def test_no_cycles(self) -> None:
         """No module imports itself by way of others, not even within a package."""
@@ -296,7 +275,7 @@ class LayeringTests(SynchronousTestCase):
         self.assertEqual(found, allowed)
 
     def test_private_parts(self) -> None:
-        """Only ``net`` uses private names of Twisted and autobahn, which mostly have mixed case."""
+        """Only one package uses private names of Twisted and autobahn (mostly in mixed case)."""
         private = re.compile(
             r"\b_[a-z]+[A-Z]|\._fail_connection|from (twisted|autobahn)(\S*\._|\S* import .*\b_)"
         )
@@ -305,7 +284,7 @@ class LayeringTests(SynchronousTestCase):
             for module, path in self.modules.items()
             if private.search(path.read_text("utf-8"))
         }
-        self.assertEqual(found, {"net"})
+        self.assertEqual(found, {"uring.utils.reactor"})
 
     def test_pure_packages(self) -> None:
         """Consensus, placement and keyspace import no Twisted, clock, disk or network."""
@@ -323,7 +302,7 @@ class LayeringTests(SynchronousTestCase):
         found = [
             module for module in self.modules if self.imported(module) & {"plyvel", "plyvel_next"}
         ]
-        self.assertEqual(found, ["uring.store.leveldb_binding"])
+        self.assertEqual(found, ["uring.raft_node.store.leveldb_binding"])
 
     def test_frameworks(self) -> None:
         """Only the integration for a framework imports it, so that nobody else must install it."""
@@ -341,7 +320,7 @@ class LayeringTests(SynchronousTestCase):
         wrong = [
             module
             for module in self.modules
-            if below(module, ("uring.keyspace",)) and "random" in self.imported(module)
+            if below(module, ("uring.core.keyspace",)) and "random" in self.imported(module)
         ]
         self.assertEqual(wrong, [])
 
@@ -406,11 +385,11 @@ class CheckerTests(SynchronousTestCase):
 
     def test_rules(self) -> None:
         """Imports from lower packages are allowed, and those from higher ones are not."""
-        self.assertTrue(may_import("uring.raft.log", "uring.raft.types"))
-        self.assertTrue(may_import("uring.node.node", "uring.raft.types"))
-        self.assertFalse(may_import("uring.raft.log", "uring.errors"))
-        self.assertFalse(may_import("uring.node.node", "uring.server.service"))
-        self.assertFalse(may_import("uring.api.rest.single_key", "uring.node.node"))
+        self.assertTrue(may_import("uring.raft_node.raft.log", "uring.raft_node.raft.types"))
+        self.assertTrue(may_import("uring.raft_node.node", "uring.raft_node.raft.types"))
+        self.assertFalse(may_import("uring.raft_node.raft.log", "uring.errors"))
+        self.assertFalse(may_import("uring.raft_node.node", "uring.server.service"))
+        self.assertFalse(may_import("uring.server.api.rest.single_key", "uring.raft_node.node"))
 
     def test_reactor_forms(self) -> None:
         """A reactor is found at module level, in classes and conditions, but not in functions."""

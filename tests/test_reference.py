@@ -79,10 +79,10 @@ class CopiedLimitsTests(SynchronousTestCase):
     def test_copies(self):
         """Packages that must not import a limit have a copy of it, which their messages show."""
         for copy, original in {
-            "cli.commands.ring:SIZE_MAX": "ring.model:SIZE_MAX",
-            "cli.commands.ring:WEIGHT_MAX": "ring.plans:WEIGHT_MAX",
-            "client.argument_checks:KEY_BYTES_MAX": "keyspace.limits:KEY_BYTES_MAX",
-            "client.jobs.batching:OPERATIONS_MAX": "keyspace.limits:TXN_OPERATIONS_MAX",
+            "cli.commands.ring:SIZE_MAX": "core.ring.model:SIZE_MAX",
+            "cli.commands.ring:WEIGHT_MAX": "core.ring.plans:WEIGHT_MAX",
+            "client.argument_checks:KEY_BYTES_MAX": "core.keyspace.limits:KEY_BYTES_MAX",
+            "client.jobs.batching:OPERATIONS_MAX": "core.keyspace.limits:TXN_OPERATIONS_MAX",
         }.items():
             self.assertEqual(resolve_name(f"uring.{copy}"), resolve_name(f"uring.{original}"), copy)
         self.assertEqual(BATCH_COMMANDS_MAX, Limits().batch_commands)

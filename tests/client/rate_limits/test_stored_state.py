@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -20,6 +21,12 @@ from uring.core.recipes.rate_limits import PREFIX
 
 RELEASE_0_5_1 = "436262e6"
 MODULES = ("recipes.rate_limits", "client.rate_limits.storage", "client.rate_limits.rate_limit")
+MOVED = re.compile(rb"from uring\.(runtime|inputs|batching|recipes(?!\.rate_limits))")
+"""The release's imports of modules that are now in another package."""
+
+
+def moved(match):
+    return b"from uring.%b.%b" % (b"core" if match[1] == b"recipes" else b"utils", match[1])
 
 
 def rate_limit_of_release(commit):
@@ -33,7 +40,7 @@ def rate_limit_of_release(commit):
             except (OSError, subprocess.CalledProcessError):
                 raise SkipTest("needs the history of the repository") from None
             module = sys.modules[f"uring.{name}"] = ModuleType(f"uring.{name}")
-            exec(compile(source, f"{commit}:{path}", "exec"), vars(module))
+            exec(compile(MOVED.sub(moved, source), f"{commit}:{path}", "exec"), vars(module))
     return module.RateLimit
 
 
