@@ -1,1 +1,4 @@
-"""An alias that keeps ``uring.testbed.node`` importable.  Use :mod:`uring.testing` instead."""
+"""An alias of a documented module.  New programs use :mod:`uring.testing`.
+
+Start with ``node.py``.
+"""

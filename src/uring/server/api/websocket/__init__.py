@@ -1,1 +1,4 @@
-"""The WebSocket API.  Start with ``session.py``: it maps each text message to its reply."""
+"""The WebSocket transport.  ``request_handlers/websocket`` handles the messages.
+
+Start with ``protocol.py``, which serves one connection.
+"""
