@@ -22,7 +22,8 @@ GRACE_SECONDS = 10.0
 ORPHAN_SHARE = 0.25
 """If this process is killed, the command has this share of the TTL instead, if that is shorter.
 The lease is renewed after each third of it, so the command exits before the lock is free."""
-_EXITED, _LOST = -1, -2
+_EXITED = -1
+_LOST = -2
 _SIGNAL_SECONDS = 0.5
 
 

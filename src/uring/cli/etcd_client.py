@@ -53,7 +53,8 @@ class EtcdClient:
         except ValueError as problem:
             raise Stop(exit_codes.BAD_USE, str(problem)) from None
         if self.is_engine:
-            self.keys, self.rings = found.prefix + b"kv/", found.prefix + b"system/ring/"
+            self.keys = found.prefix + b"kv/"
+            self.rings = found.prefix + b"system/ring/"
 
     def call(self, method: Method[R], request: Message) -> R:
         """Return the response to a request that may be repeated.  Raises UringError."""
@@ -78,7 +79,8 @@ class EtcdClient:
 
         The pages are of the present revision each: etcd may compact an earlier one at any time.
         """
-        key, end = prefix or b"\0", _after(prefix)
+        key = prefix or b"\0"
+        end = _after(prefix)
         while True:
             page = self.call(methods.RANGE, m.RangeRequest(key, end, PAGE_KEYS))
             yield [replace(each, key=each.key[len(prefix) :]) for each in page.kvs]

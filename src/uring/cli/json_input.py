@@ -62,7 +62,8 @@ class _Scanner:
     """Finds the end of each object, so that msgspec can decode it alone."""
 
     def __init__(self, chunks: Iterator[str], name: str) -> None:
-        self._chunks, self._name = chunks, name
+        self._chunks = chunks
+        self._name = name
         self._text = ""
         self._start = 0
         """The index in the text of the first character that was not consumed."""
@@ -87,30 +88,37 @@ class _Scanner:
     def take_object(self) -> tuple[Place, dict[str, Any]]:
         if self.peek() != "{":
             raise self.unexpected("a JSON object in { }")
-        place, length = self._place, self._length_of_object()
+        place = self._place
+        length = self._length_of_object()
         return place, _decode(self._consume(self._start + length), self._name, place)
 
     def _length_of_object(self) -> int:
         """Return the characters up to the closing bracket, or up to where it is surely missing."""
-        length, depth, is_in_string = 1, 1, False
+        length = 1
+        depth = 1
+        is_in_string = False
         while 0 < depth <= _DEPTH_MAX:
             pattern = _WITHIN_STRING if is_in_string else _BETWEEN_BRACKETS
             end = _end(pattern, self._text, self._start + length)
-            length, following = end - self._start, self._text[end : end + 2]
+            length = end - self._start
+            following = self._text[end : end + 2]
             if length > OBJECT_CHARACTERS_MAX:
                 raise self._too_large()
             if following in ("", "\\"):
                 if not self._read_more():
                     break
             elif following[0] == '"':
-                length, is_in_string = length + 1, not is_in_string
+                length += 1
+                is_in_string = not is_in_string
             elif is_in_string:
                 if following[0] == "\n" or following == "\\\n":
                     return length + len(following)
             elif following[0] in "{[":
-                length, depth = length + 1, depth + 1
+                length += 1
+                depth += 1
             elif following[0] in "}]":
-                length, depth = length + 1, depth - 1
+                length += 1
+                depth -= 1
         if depth > _DEPTH_MAX:
             raise InputError(self._name, "the object is nested too deeply", *self._place)
         return length
@@ -125,14 +133,16 @@ class _Scanner:
         return InputError(self._name, f"the object is larger than {limit}", *self._place)
 
     def _consume(self, end: int) -> str:
-        text, self._start = self._text[self._start : end], end
+        text = self._text[self._start : end]
+        self._start = end
         if text:
             self._place = files.place_after(text, *self._place)
         return text
 
     def _read_more(self) -> bool:
         chunk = next(self._chunks, "")
-        self._text, self._start = self._text[self._start :] + chunk, 0
+        self._text = self._text[self._start :] + chunk
+        self._start = 0
         return bool(chunk)
 
 
@@ -154,11 +164,14 @@ def _error(problem: msgspec.DecodeError, text: str, name: str, place: Place) -> 
     """Return the error of msgspec for a ``text`` that begins at ``place``."""
     found = _MALFORMED.match(str(problem))
     if found is not None:
-        cause, before = found[1], text.encode()[: int(found[2])].decode("utf-8", "ignore")
+        cause = found[1]
+        before = text.encode()[: int(found[2])].decode("utf-8", "ignore")
         if cause.startswith(("expected", "invalid character in")):
             before = before.rstrip()  # what is missing belongs at the end of the previous line
     elif "truncated" in str(problem):
-        cause, before = "it ends too early", text.rstrip()
+        cause = "it ends too early"
+        before = text.rstrip()
     else:
-        cause, before = str(problem), ""
+        cause = str(problem)
+        before = ""
     return InputError(name, f"not valid JSON: {cause}", *files.place_after(before, *place))

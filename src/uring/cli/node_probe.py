@@ -162,7 +162,8 @@ async def _without_token(client: BaseClient, result: ProbeResult) -> ProbeResult
 
 def _classify(error: UringError) -> tuple[Outcome, str]:
     """Return the outcome for an error of the client, and its text."""
-    cause, text = error.__cause__, str(error)
+    cause = error.__cause__
+    text = str(error)
     if isinstance(error, errors.Unauthorized | errors.Forbidden | errors.TooManyFailures):
         return Outcome.UNAUTHORIZED, text
     if isinstance(cause, ConnectionRefusedError):

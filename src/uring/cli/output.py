@@ -100,7 +100,8 @@ def key_text(key: str | dict[str, str]) -> str:
 
 def age(held: dict[str, Any]) -> str | None:
     """Return for how long a lease or a lock is held, None if the node does not know."""
-    seconds, is_exact = held["seconds"], held["exact"]
+    seconds = held["seconds"]
+    is_exact = held["exact"]
     if not (seconds or is_exact):
         return None
     units = ((86_400, "d"), (3600, "h"), (60, "min"))

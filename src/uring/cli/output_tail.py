@@ -16,7 +16,8 @@ DRAIN_SECONDS = 2.0
 
 class OutputTail:
     def __init__(self) -> None:
-        self._kept, self._lock = b"", Lock()
+        self._kept = b""
+        self._lock = Lock()
 
     @property
     def text(self) -> str:
@@ -25,7 +26,8 @@ class OutputTail:
     @contextmanager
     def pipes(self) -> Iterator[tuple[int, int]]:
         """Yield the descriptors for the command's standard output and standard error."""
-        (out, to_out), (err, to_err) = os.pipe(), os.pipe()
+        (out, to_out) = os.pipe()
+        (err, to_err) = os.pipe()
         threads = [Thread(target=self._copy, args=it, daemon=True) for it in ((out, 1), (err, 2))]
         for thread in threads:
             thread.start()

@@ -22,7 +22,9 @@ class Progress:
     def __init__(
         self, label: str, length: int | None, unit: str, position: Callable[[], int] | None
     ) -> None:
-        self._label, self._length, self._unit = label, length, unit
+        self._label = label
+        self._length = length
+        self._unit = unit
         self._position = position
         self._done = 0
         self._drawn = float("-inf")

@@ -164,7 +164,8 @@ class Settings:
         return None, "URING_TOKEN", None
 
     def _scope_of_settings_file(self) -> TokenScope | None:
-        listed, ca = self.defaults.get("endpoints"), self.defaults.get("ca")
+        listed = self.defaults.get("endpoints")
+        ca = self.defaults.get("ca")
         if listed is None:
             return None
         try:
@@ -230,8 +231,10 @@ class Settings:
         from uring.client.configuration import configure, patient_limits
         from uring.client.sync import Client
 
-        nodes, seconds = nodes or self.nodes, min(self.timeout, timeout)
-        token, (cert, key) = self.token_for(nodes), self.certificate or (None, None)
+        nodes = nodes or self.nodes
+        seconds = min(self.timeout, timeout)
+        token = self.token_for(nodes)
+        (cert, key) = self.certificate or (None, None)
         found = configure(
             nodes, seconds, None, retry, False, self.authority, token, cert=cert, key=key
         )

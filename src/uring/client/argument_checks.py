@@ -10,7 +10,8 @@ from uring.client.transport import json_text
 
 TTL_SECONDS = 10.0
 """The default lease TTL, which is how long a lock stays held after its holder dies."""
-TTL_SECONDS_MIN, TTL_SECONDS_MAX = 1, 30 * 24 * 3600
+TTL_SECONDS_MIN = 1
+TTL_SECONDS_MAX = 30 * 24 * 3600
 CONCURRENCY = 8
 """The default number of jobs that a timer worker runs at a time."""
 KEY_BYTES_MAX = 4096
@@ -26,7 +27,8 @@ def check_text(name: str, value: Any) -> str:
 
 def check_length(what: str, name: str, added: int) -> str:
     """Return ``name``, which must fit in a key together with ``added`` extra bytes."""
-    size, most = len(name.encode(errors="replace")), KEY_BYTES_MAX - added
+    size = len(name.encode(errors="replace"))
+    most = KEY_BYTES_MAX - added
     if size > most:
         raise InvalidValue(f"{what} can have at most {most} bytes, not {size}: {name[:40]!r}...")
     return name

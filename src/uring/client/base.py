@@ -59,7 +59,8 @@ class BaseClient(KeyCalls, ClusterCalls):
     """
 
     def __init__(self, context: Context) -> None:
-        self._context, self._limits = context, context.configuration.limits
+        self._context = context
+        self._limits = context.configuration.limits
 
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "_context": copy(self._context)}
@@ -173,7 +174,8 @@ class BaseClient(KeyCalls, ClusterCalls):
         """
         from uring.client.watches.watch import watch
 
-        channel, prefix = check_text("channel", channel), check_text("prefix", prefix)
+        channel = check_text("channel", channel)
+        prefix = check_text("prefix", prefix)
         start = None if start is None else check_number("start", start)
         return watch(self._context, channel, prefix, start, check_flag("snapshot", snapshot))
 

@@ -70,7 +70,8 @@ def configure(
     timeout = _timeout(timeout)
     if attempt_timeout is not None:
         attempt_timeout = check_seconds("attempt_timeout", attempt_timeout, _TIMEOUT_SECONDS_MIN)
-    retry, wait_for_ready = check_flag("retry", retry), check_flag("wait_for_ready", wait_for_ready)
+    retry = check_flag("retry", retry)
+    wait_for_ready = check_flag("wait_for_ready", wait_for_ready)
     limits = Limits(timeout, attempt_timeout, retry, wait_for_ready)
     if patience is not None or repeat is not None:
         if attempt_timeout is not None or not retry:

@@ -46,7 +46,8 @@ class LoopState:
     """A client's state in one event loop, or in one process for the blocking client."""
 
     def __init__(self, transport: Transport, runtime: Runtime) -> None:
-        self.transport, self.calls = transport, KeyCalls(transport)
+        self.transport = transport
+        self.calls = KeyCalls(transport)
         self.witness: Witness | None = None
         self.workers: WeakKeyDictionary[Stoppable, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
@@ -72,7 +73,8 @@ class Context:
     def __init__(
         self, runtime: Runtime, configuration: Configuration, http: Http | None = None
     ) -> None:
-        self.runtime, self._http = runtime, http
+        self.runtime = runtime
+        self._http = http
         self.timeout = configuration.timeout
         self.uses_witness = True
         self.job_hooks: list[Callable[[Any], Any]] = []
@@ -142,7 +144,8 @@ class Context:
         """The helper process that guards leases, or None if it is disabled or time is simulated."""
         if not self.uses_witness:
             return None
-        state, given = self.state, self.configuration
+        state = self.state
+        given = self.configuration
         if state.witness is None and self.etcd is not None:
             state.witness = self.etcd.witness
         elif state.witness is None and self.runtime.has_processes:
@@ -164,7 +167,8 @@ class Context:
 
     async def close(self, state: LoopState | None = None) -> None:
         """Stop the workers, then the resources, and finally the transport and the witness."""
-        runtime, state = self.runtime, state or self.state
+        runtime = self.runtime
+        state = state or self.state
         workers = list(state.workers)
         for worker in workers:
             worker.stop()
@@ -196,7 +200,8 @@ class Context:
         return self._states.setdefault(loop, LoopState(transport, self.runtime))
 
     def _open_nodes(self) -> Transport:
-        runtime, given = self.runtime, self.configuration
+        runtime = self.runtime
+        given = self.configuration
         network = runtime.network(given.ca, given.certificate)
         return NodeTransport(
             runtime, network, given.endpoints, given.limits, given.token, self._http

@@ -38,7 +38,8 @@ _active: list[_Redirection] = []
 @contextmanager
 def redirected_to(endpoint: str) -> Iterator[None]:
     """Redirect clients to ``endpoint`` inside the block.  Blocks can exit in any order."""
-    own, before = _Redirection(endpoint), _present_endpoint()
+    own = _Redirection(endpoint)
+    before = _present_endpoint()
     _active.append(own)
     try:
         _switch({_ENDPOINTS: endpoint, TESTING_VARIABLE: "1"}, before != endpoint)

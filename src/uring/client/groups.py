@@ -120,8 +120,10 @@ class Group:
         check_length(
             "the name of a group", check_text("the name", name), len(GROUPS_PREFIX) + SUFFIX_LENGTH
         )
-        self._context, self.name = context, check_name(name)
-        self._ttl, self._uses_witness = check_ttl(ttl), check_flag("witness", witness)
+        self._context = context
+        self.name = check_name(name)
+        self._ttl = check_ttl(ttl)
+        self._uses_witness = check_flag("witness", witness)
         self._folder = GROUPS_PREFIX + name
 
     def join(self, value: Value) -> Member:

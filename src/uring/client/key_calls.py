@@ -279,8 +279,10 @@ class KeyCalls:
 
         Raises Unavailable when there is no time for another try.
         """
-        transport, limits = self._transport, self._limits
-        began, spent = transport.seconds(), 0.0
+        transport = self._transport
+        limits = self._limits
+        began = transport.seconds()
+        spent = 0.0
         for tries in count(1):
             yield KeyCalls(transport, limits.after(spent))
             spent = transport.seconds() - began

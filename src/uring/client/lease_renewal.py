@@ -190,7 +190,9 @@ class HeldLease:
 
     async def _renew(self) -> None:
         """Renew the lease once; then set the timer for the next time, or report the loss."""
-        interval, sent_at, reason = self.ttl / RENEWALS, self.runtime.seconds(), ""
+        interval = self.ttl / RENEWALS
+        sent_at = self.runtime.seconds()
+        reason = ""
         try:
             if not self.seconds_left:
                 reason = self._not_renewed

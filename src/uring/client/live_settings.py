@@ -50,8 +50,10 @@ class Settings(Mapping[str, Decoded]):
     ) -> None:
         if decode is not None and not callable(decode):
             raise InvalidType(f"decode must be a function such as json.loads, not {decode!r}")
-        self._context, self._runtime = context, context.runtime
-        self._prefix, self._decode = check_length("prefix", check_text("prefix", prefix), 0), decode
+        self._context = context
+        self._runtime = context.runtime
+        self._prefix = check_length("prefix", check_text("prefix", prefix), 0)
+        self._decode = decode
         self._is_lazy = lazy
         self._loads_in_background = lazy and not self._runtime.has_blocking_work
         self._values: dict[str, Decoded] = {}
@@ -129,7 +131,8 @@ class Settings(Mapping[str, Decoded]):
         Each result is a set.  The first set includes everything that has changed since you last
         read a setting.  If you iterate slowly, several updates are merged into one set.
         """
-        reader, seen = object(), self._seen
+        reader = object()
+        seen = self._seen
         values = self._values if self._is_loading() else self.snapshot()
         unread = {
             name
@@ -173,7 +176,9 @@ class Settings(Mapping[str, Decoded]):
 
     async def close(self) -> None:
         """Stop watching for changes.  The last values remain readable."""
-        following, self._following, self._keys = self._following, None, None
+        following = self._following
+        self._following = None
+        self._keys = None
         self._is_lazy = False
         if following is not None and not self._runtime.has_ended(self._loop):
             following.cancel()
@@ -221,8 +226,10 @@ class Settings(Mapping[str, Decoded]):
         return self._following is None or self._following.is_done
 
     def _begin(self) -> Task[None]:
-        self._loop, self._changed = self._runtime.current_loop(), Condition(self._runtime)
-        self._begun_at, self._configuration = self._runtime.seconds(), self._context.configuration
+        self._loop = self._runtime.current_loop()
+        self._changed = Condition(self._runtime)
+        self._begun_at = self._runtime.seconds()
+        self._configuration = self._context.configuration
         keys = self._keys = FollowedKeys(self._context, self._prefix)
         self._following = self._runtime.start(self._follow(keys), self._changed.notify)
         return self._following
@@ -235,7 +242,9 @@ class Settings(Mapping[str, Decoded]):
         is_forked = not self._following.is_done and runtime.has_ended(self._loop)
         has_moved = self._configuration is not self._context.configuration
         if has_moved and self._is_lazy:  # no read may get the values of the other cluster
-            self._values, self._stored, self._is_filled = {}, {}, False
+            self._values = {}
+            self._stored = {}
+            self._is_filled = False
             self._invalid = frozenset()
         if is_forked or has_moved:
             self._begin()
@@ -256,13 +265,13 @@ class Settings(Mapping[str, Decoded]):
             confirming.cancel()
 
     def _apply(self, keys: dict[str, Item], changed: Iterable[str]) -> None:
-        values, names, invalid = dict(self._values), set(), set(self._invalid)
+        values = dict(self._values)
+        names = set()
+        invalid = set(self._invalid)
         for key in sorted(changed):
-            name, item, before = (
-                key[len(self._prefix) :],
-                keys.get(key),
-                self._stored.pop(key, None),
-            )
+            name = key[len(self._prefix) :]
+            item = keys.get(key)
+            before = self._stored.pop(key, None)
             if item is None:
                 invalid.discard(name)
                 if values.pop(name, _MISSING) is not _MISSING:
@@ -279,7 +288,9 @@ class Settings(Mapping[str, Decoded]):
                 names.add(name)
         if not self._is_filled:
             self._seen = values
-        self._values, self._invalid, self._is_filled = values, frozenset(invalid), True
+        self._values = values
+        self._invalid = frozenset(invalid)
+        self._is_filled = True
         for unread in self._readers.values():
             unread |= names
         self._changed.notify()

@@ -38,7 +38,9 @@ class Session:
         silent_for: float | None = None,
         uses_witness: bool = True,
     ) -> None:
-        self.calls, self.runtime, self.ttl = context.lease_calls(ttl), context.runtime, ttl
+        self.calls = context.lease_calls(ttl)
+        self.runtime = context.runtime
+        self.ttl = ttl
         self.lease: HeldLease | None = None
         self.registered_at = 0
         """The revision at which the key was stored under the current lease, or 0."""
@@ -47,9 +49,12 @@ class Session:
         self.revision = 0
         self.error: BaseException | None = None
         """The exception that closed the session, or None while it is open."""
-        self._context, self._state, self._folder = context, context.state, folder.removesuffix("/")
+        self._context = context
+        self._state = context.state
+        self._folder = folder.removesuffix("/")
         self._silent_for = silent_for and silent_for + ttl / RENEWALS  # since the last renewal
-        self._uses_witness, self._is_published = uses_witness, False
+        self._uses_witness = uses_witness
+        self._is_published = False
         self._changed = Condition(self.runtime)
         self._tasks: list[Task[None]] = []
 
@@ -176,7 +181,9 @@ class Session:
 
     def lose_lease(self, reason: str) -> None:
         """Give up the lease, so that other processes can take over this process's work."""
-        lease, self.lease, self.registered_at = self.lease, None, 0
+        lease = self.lease
+        self.lease = None
+        self.registered_at = 0
         if lease is not None:
             if self.error is None:
                 text = "this process is registering in {folder} again: {reason}"

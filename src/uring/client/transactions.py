@@ -55,7 +55,8 @@ def delete_op(key: str) -> dict[str, Any]:
 
 def holds(comparison: Mapping[str, Any], item: Item | None) -> bool:
     """Evaluate a comparison from :func:`compare` against ``item`` locally, as a node would."""
-    target, test = comparison["target"], _OPERATORS[comparison["op"]]
+    target = comparison["target"]
+    test = _OPERATORS[comparison["op"]]
     if target != "value":
         return test(getattr(item, target, 0), comparison["to"])
     return item is not None and test(*map(value_bytes, (item.value, from_json(comparison["to"]))))

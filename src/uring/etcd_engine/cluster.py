@@ -110,7 +110,9 @@ class Cluster:
                 try:
                     await self.read_tokens()
                 except UringError as error:  # the next read would last as long, and fail, too
-                    waiting, self._waiting, self.problem = waiting + self._waiting, [], error
+                    waiting = waiting + self._waiting
+                    self._waiting = []
+                    self.problem = error
                     for waiter in waiting:
                         waiter.errback(error)
                 else:
@@ -121,7 +123,8 @@ class Cluster:
 
     async def read_tokens(self, is_stale: bool = False, **options: Any) -> m.ResponseHeader:
         """Read the tokens, and return the header of the response.  Raises Unavailable."""
-        request, known = self.names.range(Range(AUTH), is_stale), self.header.revision
+        request = self.names.range(Range(AUTH), is_stale)
+        known = self.header.revision
         try:
             found = await self.channel.call(methods.RANGE, request, **options)
         except Refusal as refusal:
@@ -129,9 +132,11 @@ class Cluster:
             raise Unavailable(f"etcd does not show the keys below {prefix}: {refusal}") from None
         assert found.header is not None
         if not is_stale:
-            self._answered_at, self.problem = self.seconds(), None
+            self._answered_at = self.seconds()
+            self.problem = None
             if found.header.revision < known:  # etcd was restored from a backup
-                self.header, self.tokens_valid_at = found.header, 0
+                self.header = found.header
+                self.tokens_valid_at = 0
         self.load_tokens(found.kvs, self.note(found))
         if not is_stale:
             self.access.is_current = True  # requests that wait for this need the tokens

@@ -132,7 +132,9 @@ class EtcdEngine(WithoutMembers):
         marker_seconds: float = KEEP_SECONDS,
         wait_for_ready: bool = True,
     ) -> None:
-        self.address, self.runtime, self.clock = address, runtime, runtime.reactor
+        self.address = address
+        self.runtime = runtime
+        self.clock = runtime.reactor
         network = runtime.network(None)
         self.channel = channel = Channel(address, runtime, network, wait_for_ready=wait_for_ready)
         self.etcd = Cluster(channel, Translation(address.prefix), runtime.seconds)
@@ -381,7 +383,8 @@ class EtcdEngine(WithoutMembers):
         return Position(identity, self.node_id, header.raft_term, header.revision, 1)
 
     def status(self) -> dict[str, Any]:
-        header, is_current = self.etcd.header, self.is_current()
+        header = self.etcd.header
+        is_current = self.is_current()
         problem = str(self.etcd.problem or "no member of etcd can serve at the moment")
         faults = self.health.faults(is_current)
         return {

@@ -19,10 +19,13 @@ from uring.utils.runtime.network import NoResponse
 
 NEARLY_FULL = 0.8
 """The share of the quota from which a database is reported."""
-METRICS_SECONDS, METRICS_TIMEOUT_SECONDS = 60.0, 2.0
+METRICS_SECONDS = 60.0
+METRICS_TIMEOUT_SECONDS = 2.0
 _GAUGE = re.compile(rb"^(etcd_\w+) (-?[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]{1,2})?)\n", re.MULTILINE)
-_QUOTA, _SIZE = "etcd_server_quota_backend_bytes", "etcd_mvcc_db_total_size_in_bytes"
-_IN_USE, _HAS_LEADER = "etcd_mvcc_db_total_size_in_use_in_bytes", "etcd_server_has_leader"
+_QUOTA = "etcd_server_quota_backend_bytes"
+_SIZE = "etcd_mvcc_db_total_size_in_bytes"
+_IN_USE = "etcd_mvcc_db_total_size_in_use_in_bytes"
+_HAS_LEADER = "etcd_server_has_leader"
 _ALARM = re.compile(r"alarm:\s*(\w+)")
 _CRASHES_ON_CANCEL = re.compile(r"3\.5\.[0-4]\b")
 
@@ -95,7 +98,8 @@ class Health:
         if member.problem is not None:
             return
         # Before etcd 3.6, only the metrics have the quota.
-        now, is_status_denied = self._runtime.seconds(), not member.version
+        now = self._runtime.seconds()
+        is_status_denied = not member.version
         if is_status_denied or now >= self._metrics_at.get(member.endpoint, now):
             self._metrics_at[member.endpoint] = now + METRICS_SECONDS
             with suppress(UringError, NoResponse):
@@ -108,7 +112,8 @@ class Health:
 
     async def _read_metrics(self, endpoint: str) -> dict[str, float]:
         """Return etcd's own metrics without labels, which it serves at the port for clients."""
-        http, once = HttpClient(self._runtime, self._channel.dialer), {"Connection": "close"}
+        http = HttpClient(self._runtime, self._channel.dialer)
+        once = {"Connection": "close"}
         found = await http.request(endpoint, "GET", "/metrics", once, None, METRICS_TIMEOUT_SECONDS)
         return {name.decode(): float(value) for name, value in _GAUGE.findall(found.body)}
 
@@ -119,11 +124,13 @@ class Health:
                     member, await self._channel.call_at(member.endpoint, methods.STATUS, m.Empty())
                 )
             except Refusal:  # some releases show the status only to root
-                member.version, request = "", m.AlarmRequest()
+                member.version = ""
+                request = m.AlarmRequest()
                 found = await self._channel.call_at(member.endpoint, methods.LIST_ALARMS, request)
                 member.alarms = tuple({each.alarm: None for each in found.alarms})
         except (Refusal, UringError) as error:
-            member.problem, member.has_leader = str(error), None
+            member.problem = str(error)
+            member.has_leader = None
             if errors.NO_LEADER in member.problem:
                 member.has_leader = False
             self._metrics_at.pop(member.endpoint, None)  # it may start with another quota
@@ -133,10 +140,12 @@ class Health:
             self.is_full = "NOSPACE" in member.alarms
 
     def _take(self, member: MemberStatus, status: m.StatusResponse) -> None:
-        member.version, member.is_learner = status.version, status.isLearner
+        member.version = status.version
+        member.is_learner = status.isLearner
         member.has_leader = bool(status.leader)
         member.alarms = tuple(dict.fromkeys(_ALARM.findall(" ".join(status.errors))))
-        member.database_bytes, member.used_bytes = status.dbSize, status.dbSizeInUse
+        member.database_bytes = status.dbSize
+        member.used_bytes = status.dbSizeInUse
         member.quota_bytes = max(0, status.dbSizeQuota) or member.quota_bytes
         self.leader = status.leader or self.leader
 
@@ -144,7 +153,8 @@ class Health:
 
     def faults(self, can_serve: bool) -> dict[str, str]:
         """Return the faults by their codes.  Only "leader" means that etcd cannot serve."""
-        faults, members = {}, self.members.values()
+        faults = {}
+        members = self.members.values()
         answering = [each for each in members if each.problem is None]
         alarms = {alarm for each in answering for alarm in each.alarms}
         if "NOSPACE" in alarms:

@@ -118,7 +118,8 @@ class MarkerLeases:
         return self._granting
 
     async def _grant(self) -> None:
-        lease, sent_at = _LEASE_IDS | int.from_bytes(os.urandom(6)), self._runtime.seconds()
+        lease = _LEASE_IDS | int.from_bytes(os.urandom(6))
+        sent_at = self._runtime.seconds()
         request = m.LeaseGrantRequest(math.ceil(2 * self._keep_seconds), lease)
         try:
             await self._channel.call(methods.GRANT, request, repeatable=True)
@@ -127,7 +128,8 @@ class MarkerLeases:
                 raise Refusal(str(refusal)) from None  # no write is in doubt
         except OutcomeUnknown as error:
             raise Unavailable(f"etcd has not granted a lease in time: {error}") from None
-        self._lease, self._markers = lease, 0
+        self._lease = lease
+        self._markers = 0
         self._usable_until = sent_at + self._keep_seconds
 
 
@@ -137,7 +139,8 @@ async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) 
     etcd cannot store it in the marker, because a transaction cannot copy values.  But the marker
     has the revision of the write, and the history has the keys as they were before it.
     """
-    has_succeeded, revision = marker.has_succeeded(stored), stored.mod_revision
+    has_succeeded = marker.has_succeeded(stored)
+    revision = stored.mod_revision
     if has_succeeded is None:
         raise IdempotencyKeyReused("the idempotency key was used for another request")
     ops: Sequence[Op] = (command,)

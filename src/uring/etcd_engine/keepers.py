@@ -85,7 +85,8 @@ class Leadership:
         create = Txn((Compare(KEEPER_KEY, "create", "=", 0),), (Put(KEEPER_KEY, about, lease.id),))
         (result,) = await write(self._engine, create)
         if result.succeeded:
-            self._lease, self._valid_until = lease.id, sent_at + lease.ttl_ms / 1000
+            self._lease = lease.id
+            self._valid_until = sent_at + lease.ttl_ms / 1000
             self.on_grant(lease.id)
         else:
             await write(self._engine, Revoke(lease.id))

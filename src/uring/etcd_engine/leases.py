@@ -47,7 +47,8 @@ class Leases:
 
     async def grant(self, command: Grant) -> Lease:
         # etcd's own IDs have 63 bits, which JavaScript rounds.
-        lease, seconds = command.id or new_lease_id(os.urandom), -(-command.ttl_ms // 1000)
+        lease = command.id or new_lease_id(os.urandom)
+        seconds = -(-command.ttl_ms // 1000)
         request = m.LeaseGrantRequest(seconds, signed(lease))
         health = self._reads.health
         if health.is_full:
@@ -80,7 +81,9 @@ class Leases:
         grant.
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
-        cluster, request, was_missing = self._cluster, m.LeaseRequest(signed(lease)), False
+        cluster = self._cluster
+        request = m.LeaseRequest(signed(lease))
+        was_missing = False
         seconds = ATTEMPT_SECONDS
         if len(cluster.channel.endpoints) > 1:
             seconds = min(seconds, max(RENEWAL_SECONDS_MIN, ttl_ms / 5000))
@@ -166,7 +169,8 @@ class Leases:
         return ids
 
     async def _read(self, lease: int) -> tuple[Lease, list[bytes]]:
-        names, missing = self._cluster.names, (Lease(lease, 0, False), list[bytes]())
+        names = self._cluster.names
+        missing = (Lease(lease, 0, False), list[bytes]())
         request = m.LeaseTimeToLiveRequest(signed(lease), keys=True)
         try:
             found = await self._cluster.channel.call(methods.TIME_TO_LIVE, request)

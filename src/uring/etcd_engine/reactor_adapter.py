@@ -60,11 +60,14 @@ class _Clock:
     """The part of a reactor that timers and threads use."""
 
     def __init__(self, host: Runtime) -> None:
-        self._host, self._loop = host, host.current_loop()
-        self.seconds, self.callFromThread = host.seconds, host.threadsafe()
+        self._host = host
+        self._loop = host.current_loop()
+        self.seconds = host.seconds
+        self.callFromThread = host.threadsafe()
 
     def callLater(self, seconds: float, function: Any, *arguments: Any) -> _DelayedCall:
-        call, host = _DelayedCall(partial(function, *arguments)), self._host
+        call = _DelayedCall(partial(function, *arguments))
+        host = self._host
         # After a fork, or the end of the loop, the garbage collector may end a request.
         if not host.has_ended(self._loop) and host.current_loop() is self._loop:
             call.timer = host.call_later(seconds, call)
@@ -73,7 +76,8 @@ class _Clock:
 
 class _Network:
     def __init__(self, host: Runtime) -> None:
-        self._host, self._network = host, host.network(None)
+        self._host = host
+        self._network = host.network(None)
         self.rotate = self._network.rotate
 
     def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Awaitable[Stream]:
@@ -101,7 +105,8 @@ class _Network:
 class _HostedRuntime(TwistedRuntime):
     def __init__(self, host: Runtime) -> None:
         super().__init__(_Clock(host))
-        self._host, self.log = host, host.log
+        self._host = host
+        self.log = host.log
 
     def network(self, *files: Any) -> Any:
         return _Network(self._host)

@@ -50,7 +50,8 @@ class Reads:
         self, query: Range, permit: Permit | None, is_stale: bool = False
     ) -> RangeResult:
         cluster = self._cluster
-        known, request = cluster.header.revision, cluster.names.range(query, is_stale)
+        known = cluster.header.revision
+        request = cluster.names.range(query, is_stale)
         try:
             response = await cluster.channel.call(methods.RANGE, request)
         except Refusal as refusal:
@@ -133,7 +134,10 @@ async def read_paged(query: Range, read_part: ReadPart) -> RangeResult:
     """Return the result of ``query``, all at the same revision."""
     if not is_paged(query):
         return await read_part(query)
-    page, start, revision, count = _Page(query), query.key, query.revision, FIRST_KEYS
+    page = _Page(query)
+    start = query.key
+    revision = query.revision
+    count = FIRST_KEYS
     while True:
         part = await read_part(Range(start, query.end, count, revision=revision))
         revision = revision or part.revision

@@ -28,7 +28,8 @@ from uring.etcd_engine.grpc.errors import CallFailed, Kind, Refusal
 from uring.etcd_engine.reads import Reads
 from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
+PAUSE_SECONDS = 0.05
+PAUSE_SECONDS_MAX = 1.0
 PROGRESS_REPORTS = 3
 """A report of progress counts when it is the oldest of so many without events between them.
 
@@ -77,7 +78,8 @@ class EtcdWatch:
     """When the watch has begun, or etcd last had all revisions before its next one."""
 
     def __attrs_post_init__(self) -> None:
-        self._readable, self._reached_at = Condition(self._runtime), self._runtime.seconds()
+        self._readable = Condition(self._runtime)
+        self._reached_at = self._runtime.seconds()
         self.subscription = Subscription(
             self.watch,
             self.sink,
@@ -122,8 +124,10 @@ class EtcdWatch:
 
         A watch that stayed at its last event could not resume after the next compaction.
         """
-        subscription, revision = self.subscription, self._cluster.header.revision
-        now, every = self._runtime.seconds(), self.watch.progress
+        subscription = self.subscription
+        revision = self._cluster.header.revision
+        now = self._runtime.seconds()
+        every = self.watch.progress
         if subscription.next > revision + 1:  # etcd itself would wait for ever
             if now - self._reached_at > WAIT_SECONDS:
                 self.end(Unavailable(f"etcd has not reached revision {subscription.next} yet"))
@@ -160,7 +164,8 @@ class EtcdWatch:
     # -- the stream ------------------------------------------------------------------------------
 
     async def _run(self) -> None:
-        needs_snapshot, pause = self.watch.begins_with_snapshot, 0.0
+        needs_snapshot = self.watch.begins_with_snapshot
+        pause = 0.0
         while self._is_open:
             await self._runtime.sleep(pause)
             pause = min(2 * pause + PAUSE_SECONDS, PAUSE_SECONDS_MAX)
@@ -173,7 +178,9 @@ class EtcdWatch:
             except _Behind:
                 pause = 0.0
             except _Compacted as problem:
-                needs_snapshot, pause, (self._compacted,) = True, 0.0, problem.args
+                needs_snapshot = True
+                pause = 0.0
+                (self._compacted,) = problem.args
                 if self.watch.read_snapshot is None:
                     self.end(Overloaded("the next changes are no longer kept"))
             except (CallFailed, Refusal, UringError) as error:
@@ -185,7 +192,8 @@ class EtcdWatch:
 
     async def _receive(self) -> None:
         """Pass changes on until the stream ends, and raise the reason."""
-        cluster, prefix = self._cluster, self.watch.prefix
+        cluster = self._cluster
+        prefix = self.watch.prefix
         if not prefix:  # events of our own nodes
             self.subscription.next = cluster.header.revision + 1
             self._subscribed(cluster.header.revision)
@@ -195,7 +203,8 @@ class EtcdWatch:
         self._first = self._start = self.subscription.next
         if 1 < self._first <= cluster.header.revision:
             self._start -= 1
-        known, ended = cluster.header.revision, self._runtime.future()
+        known = cluster.header.revision
+        ended = self._runtime.future()
         self._reports.clear()
 
         def received(data: bytes) -> None:
@@ -234,7 +243,8 @@ class EtcdWatch:
             raise _Compacted(response.compact_revision)
         if response.canceled:
             raise CallFailed.of_status(0, f"etcd has ended the watch: {response.cancel_reason}")
-        subscription, revision = self.subscription, self._cluster.note(response)
+        subscription = self.subscription
+        revision = self._cluster.note(response)
         if response.created:
             if 1 < self._first == self._start <= revision:
                 raise _Behind
@@ -264,7 +274,8 @@ class EtcdWatch:
             self._stream[1].is_paused = True
 
     def _change(self, event: m.Event) -> Change:
-        item, names = event.kv or m.KeyValue(), self._cluster.names
+        item = event.kv or m.KeyValue()
+        names = self._cluster.names
         is_creation = event.type == "PUT" and item.create_revision == item.mod_revision
         if event.prev_kv is None and not is_creation:  # etcd has compacted it just now
             raise _Compacted(item.mod_revision + 1)

@@ -112,11 +112,13 @@ class Writes:
     async def _transact(
         self, ops: Sequence[Op], markers: Sequence[Marker], lease: int, permit: Permit
     ) -> Sequence[Any]:
-        cluster, first = self._cluster, ops[0]
+        cluster = self._cluster
+        first = ops[0]
         txn = first if isinstance(first, Txn) else Txn((), tuple(ops))
         if self._health.is_full and txn.label != ASSIGNMENT and _puts(txn):
             await self._health.refuse_if_full()
-        request, is_nested = cluster.names.txn(txn), bool(txn.compares or txn.otherwise)
+        request = cluster.names.txn(txn)
+        is_nested = bool(txn.compares or txn.otherwise)
         if markers:
             request = _marked(request, markers, lease)
         while True:
@@ -221,7 +223,8 @@ def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
     matters must not be stored in this way: those of locks have a lease.
     """
     batch: dict[bytes, Command] = {}
-    left, has_markers = BYTES_MAX, False
+    left = BYTES_MAX
+    has_markers = False
     for command in commands:
         change = command.command if isinstance(command, Once) else command
         size = _size(change)
@@ -233,7 +236,8 @@ def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
         has_markers = change is not command
         if batch and (is_full or not fits):
             yield tuple(batch.values())
-            batch, left = {}, BYTES_MAX - size
+            batch = {}
+            left = BYTES_MAX - size
         if size:
             batch[key] = command
         else:

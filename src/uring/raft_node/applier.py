@@ -77,11 +77,14 @@ class Applier:
 
     def apply_next(self) -> Outcomes:
         """Apply a slice of the oldest queued entries in one transaction."""
-        apply, context = self.waiting.popleft(), self.context
-        transaction, machine = context.directory.state.begin(), context.state_machine
+        apply = self.waiting.popleft()
+        context = self.context
+        transaction = context.directory.state.begin()
+        machine = context.state_machine
         outcomes = Outcomes(apply.entries, apply.responses, context.clock.seconds())
         steps = machine.work.steps
-        end, machine.work.check_from = steps + SLICE_STEPS, steps + HEAVY_STEPS
+        end = steps + SLICE_STEPS
+        machine.work.check_from = steps + HEAVY_STEPS
         for count, entry in enumerate(apply.entries, 1):
             if entry.kind is not EntryKind.NORMAL:
                 self._apply_conf_change(entry, transaction, outcomes)
@@ -93,7 +96,8 @@ class Applier:
                 # The Raft core learns of all entries together, after the last one.
                 rest = StorageApply(entries=apply.entries[count:], responses=apply.responses)
                 self.waiting.appendleft(rest)
-                outcomes.entries, outcomes.responses = apply.entries[:count], ()
+                outcomes.entries = apply.entries[:count]
+                outcomes.responses = ()
                 break
         outcomes.is_heavy = steps >= end + SLICE_STEPS
         if outcomes.entries:
@@ -104,8 +108,10 @@ class Applier:
     def _apply_conf_change(
         self, entry: Entry, transaction: StateTransaction, outcomes: Outcomes
     ) -> None:
-        context, raft = self.context, self.context.raft
-        change, members = decode_conf_change(entry.data), dict(context.members)
+        context = self.context
+        raft = self.context.raft
+        change = decode_conf_change(entry.data)
+        members = dict(context.members)
         if change.context:
             about = decode_member(change.context)
             members[about.node_id] = about.member
@@ -121,7 +127,8 @@ class Applier:
         version = transaction.cluster_version or self.cluster_version.current
         if version >= join_history.SINCE_VERSION:
             join_history.record(transaction, context.members.keys(), kept.keys())
-        was_member, context.members = context.id in context.members, kept
+        was_member = context.id in context.members
+        context.members = kept
         if was_member and context.id not in kept and entry.index >= raft.commit:
             # The leader sends nothing to a removed member, so nothing else ends its leadership
             # here.  Later committed entries may add this node again.

@@ -42,8 +42,10 @@ class Components:
     """Builds the components, and passes the outcomes of applied entries to them."""
 
     def __init__(self, context: Context) -> None:
-        settings, directory = context.settings, context.directory
-        clock, state = context.clock, directory.state
+        settings = context.settings
+        directory = context.directory
+        clock = context.clock
+        state = directory.state
         now = clock.seconds()
         self.context = context
         life = directory.identity.life
@@ -135,13 +137,16 @@ class Components:
 
     def on_applied(self, outcomes: Outcomes) -> None:
         """Take the outcomes of one transaction of the state."""
-        context, measures, auth_changed = self.context, self.context.measures, False
+        context = self.context
+        measures = self.context.measures
+        auth_changed = False
         for applied in outcomes.applied:
             auth_changed = auth_changed or applied.auth_changed
             measures.commands += len(applied.results or ())
             if applied.leases:
                 self.leases.on_applied(applied.leases)
-                now, is_current = context.clock.seconds(), self.serving.is_current()
+                now = context.clock.seconds()
+                is_current = self.serving.is_current()
                 self.lease_times.applied(now, is_current, applied.leases, applied.events)
         if self.serving.has_caught_up():  # the entries before that have attempts of the past
             for applied in outcomes.applied:
@@ -164,7 +169,8 @@ class Components:
 
     def on_state_replaced(self) -> None:
         """Follow a snapshot that has replaced the state, before the log begins after it."""
-        context, state = self.context, self.context.directory.state
+        context = self.context
+        state = self.context.directory.state
         self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))
         self.lease_times.reset(context.clock.seconds())
         self._tokens_changed()

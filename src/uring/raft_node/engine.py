@@ -72,7 +72,8 @@ class NodeEngine:
     followed_queues: dict[bytes, Any] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
-        self.access, self.measures = self.context.access, self.context.measures
+        self.access = self.context.access
+        self.measures = self.context.measures
 
     def require(self, permission: Permission) -> None:
         """See Engine.  The node itself needs no token."""
@@ -254,7 +255,8 @@ class NodeEngine:
         return self.node.serving.is_member
 
     def position(self) -> Position:
-        context, history = self.context, self.node.hub.history
+        context = self.context
+        history = self.node.hub.history
         cluster = context.directory.identity.cluster_id
         return Position(cluster, context.id, context.raft.term, history.last, history.floor or 1)
 
@@ -303,9 +305,15 @@ class NodeEngine:
     # -- information -----------------------------------------------------------------------------
 
     def status(self) -> dict[str, Any]:
-        node, context, version = self.node, self.context, self.node.cluster_version
-        raft, log, settings = context.raft, context.directory.log, context.settings
-        conf, leader, addresses = raft.conf_state, raft.leader_id, context.addresses()
+        node = self.node
+        context = self.context
+        version = self.node.cluster_version
+        raft = context.raft
+        log = context.directory.log
+        settings = context.settings
+        conf = raft.conf_state
+        leader = raft.leader_id
+        addresses = context.addresses()
         waits_for = version.waits_for(sorted({*conf.voters, *conf.learners}))
         return {
             "id": context.id,
@@ -357,7 +365,8 @@ class NodeEngine:
         }
 
     def gauges(self) -> dict[str, float]:
-        facts, backup = self.context.facts(), self.context.measures.backup or BackupStatus(0)
+        facts = self.context.facts()
+        backup = self.context.measures.backup or BackupStatus(0)
         database = self.context.directory.state.database
         return {
             "journal_bytes": self.context.directory.log.journal.used,

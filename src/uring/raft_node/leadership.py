@@ -24,8 +24,11 @@ class Leadership:
     _campaign: IDelayedCall | None = field(default=None, init=False)
 
     def update(self) -> None:
-        context, raft = self.context, self.context.raft
-        role, leader, now = self.node.serving.role(), raft.leader_id, context.clock.seconds()
+        context = self.context
+        raft = self.context.raft
+        role = self.node.serving.role()
+        leader = raft.leader_id
+        now = context.clock.seconds()
         if role != self._role:
             context.log.info(
                 "{before} -> {after} in term {term}", before=self._role, after=role, term=raft.term
@@ -60,7 +63,8 @@ class Leadership:
             return
         if peer == context.raft.leader_id:
             context.log.info("the process of leader {leader} has exited", leader=peer)
-            self._lost_leader, self._lost_term = peer, context.raft.term
+            self._lost_leader = peer
+            self._lost_term = context.raft.term
             context.raft.forget_leader()
             context.schedule_turn()
         if peer == self._lost_leader and self._campaign is None:
@@ -85,7 +89,8 @@ class Leadership:
 
         Without its disk a leader cannot commit, and a follower cannot vote.
         """
-        context, faults = self.context, self.context.faults
+        context = self.context
+        faults = self.context.faults
         since = context.disk.busy_since()
         if since is None or now - since <= context.settings.election:
             if faults.pop("disk", None):

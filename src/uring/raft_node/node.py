@@ -44,7 +44,8 @@ class Node(Components):
         self._tick_call: IDelayedCall | None = None
         self.leadership = Leadership(self, context)
         self.loop = RaftLoop(self, context)
-        context.update_role, context.schedule_turn = self.leadership.update, self.loop.schedule
+        context.update_role = self.leadership.update
+        context.schedule_turn = self.loop.schedule
         context.state_machine.work.on_heavy = self.loop.announce_commit
         self.peers = PeerEvents(self, context, self.loop)
         self.engine = NodeEngine(self, context, warnings, probe)
@@ -147,7 +148,8 @@ class Node(Components):
         return Deferred.fromCoroutine(self._hand_over())
 
     async def _hand_over(self) -> None:
-        runner, successor = self.context.runner, self.membership.successor()
+        runner = self.context.runner
+        successor = self.membership.successor()
         if runner.is_running and successor:
             with suppress(UringError):
                 await self.membership.request("transfer", successor)
@@ -159,12 +161,15 @@ class Node(Components):
     # -- time ------------------------------------------------------------------------------------
 
     def _tick(self) -> None:
-        context, settings, measures = self.context, self.context.settings, self.context.measures
+        context = self.context
+        settings = self.context.settings
+        measures = self.context.measures
         # Lists and backups may write to the store of the state, too.  If that fails, only the
         # client that has requested them is told.
         context.directory.state.health.check()
         now = context.clock.seconds()
-        gap, self._last_tick = now - self._last_tick, now
+        gap = now - self._last_tick
+        self._last_tick = now
         delay = max(0.0, gap - settings.tick)
         measures.reactor_delay.observe(delay)
         measures.recent_delays.observe(delay, now)

@@ -87,7 +87,8 @@ class OutgoingMessages:
 
     def reported(self, by: int, has_watches: bool) -> None:
         follower = self._follower(by)
-        follower.has_clients, follower.has_forwarded = has_watches or follower.has_forwarded, False
+        follower.has_clients = has_watches or follower.has_forwarded
+        follower.has_forwarded = False
 
     def committed(self, lacking: Sequence[int]) -> None:
         """Record a commit.  The followers in ``lacking`` have not acknowledged its entry yet."""
@@ -154,10 +155,12 @@ class OutgoingMessages:
                 return
             self._call.cancel()
         delay = max(0.0, due - self._clock.seconds())
-        self._call, self._call_at = self._clock.callLater(delay, self._guarded, self._release), due
+        self._call = self._clock.callLater(delay, self._guarded, self._release)
+        self._call_at = due
 
     def _release(self) -> None:
-        self._call, now = None, self._clock.seconds()
+        self._call = None
+        now = self._clock.seconds()
         for to, follower in self._followers.items():
             if (held := follower.held) is None:
                 continue

@@ -59,13 +59,15 @@ class RaftLoop:
         self._call = None
 
     def run(self) -> None:
-        context, runner = self.context, self.context.runner
+        context = self.context
+        runner = self.context.runner
         if not runner.is_running:
             return
         call, self._call = self._call, None
         if call is not None and call.active():
             call.cancel()
-        more, began = True, context.clock.seconds()
+        more = True
+        began = context.clock.seconds()
         while more and runner.is_running:
             # Commands that arrive while the leader's disk is writing are proposed together later.
             # Otherwise each batch would cost a message to every follower, and its answer.
@@ -101,7 +103,8 @@ class RaftLoop:
             self.schedule()
 
     def _is_nearly_idle(self) -> bool:
-        commands, reads = self.node.proposals.waiting, self.node.reads.waiting
+        commands = self.node.proposals.waiting
+        reads = self.node.reads.waiting
         return commands <= SINGLE_COMMANDS if not reads else commands + reads == 1
 
     def _has_work(self) -> bool:
@@ -185,7 +188,8 @@ class RaftLoop:
         ``done`` makes the written entries readable.  Other nodes need not wait for this.
         """
         outgoing: list[Message] = []
-        local, own = [], self.context.id
+        local = []
+        own = self.context.id
         for message in responses:
             if message.to == own:
                 local.append(message)
@@ -234,7 +238,8 @@ class RaftLoop:
     def _write_batch(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
     ) -> None:
-        context, disk = self.context, self.context.disk
+        context = self.context
+        disk = self.context.disk
         try:
             batch = context.directory.log.prepare(hard_state, entries)
         except JournalFull:
@@ -314,7 +319,8 @@ class RaftLoop:
     def _install(self, append: StorageAppend) -> None:
         """Replace the state and the log by the received snapshot, then write what follows it."""
         assert append.snapshot is not None
-        context, meta = self.context, append.snapshot.meta
+        context = self.context
+        meta = append.snapshot.meta
         job = self.node.transfers.install(meta)
         self._unwritten_commit = None  # it belongs to the old log
         self._is_writing = context.installing = True

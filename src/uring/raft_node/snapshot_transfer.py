@@ -90,7 +90,8 @@ class Outgoing:
         """
         # After a retry, it is not known which copy was acknowledged.
         seconds = math.nan if self.retries else self.acknowledged - self.sent
-        self.is_fast, self.retries = 0 <= seconds < FAST_SECONDS, 0
+        self.is_fast = 0 <= seconds < FAST_SECONDS
+        self.retries = 0
         if seconds > election:
             self.slow_down()
         elif seconds < election / 2:
@@ -169,7 +170,9 @@ class SnapshotTransfers:
         """Read the chunk at ``position`` in a thread, then send it from ``offset`` on."""
         if outgoing.reading:
             return
-        outgoing.reading, outgoing.position, outgoing.offset = True, position, offset
+        outgoing.reading = True
+        outgoing.position = position
+        outgoing.offset = offset
 
         @stops_node_on_error
         def done(result: Any) -> None:
@@ -189,7 +192,8 @@ class SnapshotTransfers:
         self.context.background.submit(outgoing.read_ahead, lambda result: None)
 
     def _send_part(self, outgoing: Outgoing, part: Part) -> None:
-        message, summary = outgoing.message, part.summary
+        message = outgoing.message
+        summary = part.summary
         if len(part.data) > PeerLimits().frame_bytes:
             self.context.log.error(
                 "the snapshot has a record of {size} bytes, which node {to} cannot receive; "
@@ -199,7 +203,8 @@ class SnapshotTransfers:
             )
             outgoing.sent = math.inf  # the next attempt follows when this one has timed out
             return
-        outgoing.sent, outgoing.sent_bytes = self.context.clock.seconds(), len(part.data)
+        outgoing.sent = self.context.clock.seconds()
+        outgoing.sent_bytes = len(part.data)
         chunk = SnapshotChunk(
             to=message.to,
             from_=self.context.id,
@@ -343,7 +348,8 @@ class SnapshotTransfers:
         incoming.writing = True
 
         def accept() -> None:
-            data, incoming.parts = b"".join(incoming.parts), []
+            data = b"".join(incoming.parts)
+            incoming.parts = []
             incoming.writer.accept(data)
             if chunk.last:
                 summary = SnapshotSummary(chunk.count, chunk.length, chunk.digest)
@@ -364,7 +370,8 @@ class SnapshotTransfers:
             self._ack(chunk, incoming.writer.position, status="done" if chunk.last else "next")
             if not chunk.last:
                 return
-            self._incoming, self._complete = None, incoming
+            self._incoming = None
+            self._complete = incoming
             # The sender's term may have moved on since the first chunk.
             self.context.runner.guard(self.context.raft.step, _header(chunk) or incoming.message)
             if not self.context.raft.installing_snapshot:

@@ -91,7 +91,8 @@ class Guard:
 
     def check_token(self) -> UringError | None:
         """Return why the token allows nothing, or None if it is valid or not needed."""
-        access, token = self.access, self.token
+        access = self.access
+        token = self.token
         if not access.required:
             self._unrestricted_revision = access.revision
             return None

@@ -205,7 +205,8 @@ class List(Read, frozen=True):
     revision: Revision = 0
 
     def request(self) -> Range:
-        prefix, delimiter = CLIENT + self.prefix.encode(), self.delimiter.encode()
+        prefix = CLIENT + self.prefix.encode()
+        delimiter = self.delimiter.encode()
         if len(prefix) > KEY_BYTES_MAX + 1:
             raise BadRequest(f"a prefix must have at most {KEY_BYTES_MAX} bytes")
         start = prefix

@@ -36,7 +36,8 @@ SEARCH_QUERIES = 16
 """The number of lists of leases in one search.  Those of etcd are short."""
 QUEUES_PER_READ = 100
 """Fewer than the operations of a transaction."""
-PAGE_KEYS, PAGE_BYTES = 1000, 256 << 10
+PAGE_KEYS = 1000
+PAGE_BYTES = 256 << 10
 FEW_TURNS = 500
 """More keys are sorted, or turned into JSON, in a thread."""
 
@@ -84,14 +85,16 @@ def _is_turn(name: bytes, item: KeyValue) -> bool:
 
 async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes], int]:
     """Return the locks of some leases above ``after``, and the last lease, 0 if none follows."""
-    names, left = set[bytes](), LEASES_SHOWN
+    names = set[bytes]()
+    left = LEASES_SHOWN
     for _ in range(SEARCH_QUERIES):
         (found,) = await read(engine, GetLeases(after, left), stale=stale)
         for holder in found.items:
             keys = await _keys_of(engine, holder, stale)
             locks = (key for key in keys if purpose_of(key, holder.lease.id) == "lock")
             names.update(key.rpartition(b"/")[0] for key in locks)
-        after, left = found.last, left - len(found.items)
+        after = found.last
+        left -= len(found.items)
         if not (after and left):
             break
     return names, after
@@ -99,7 +102,8 @@ async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes
 
 async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[bytes]:
     """Return the keys of a lease, of which a list has only the first ones."""
-    names, lease = [item.name for item in holder.items], holder.lease.id
+    names = [item.name for item in holder.items]
+    lease = holder.lease.id
     is_worker = any(purpose_of(item.key, lease) == "worker" for item in holder.items)
     if holder.key_count > len(names) and not is_worker:
         ((_, names),) = await read(engine, GetLease(lease), stale=stale)

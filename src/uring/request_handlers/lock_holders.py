@@ -48,7 +48,8 @@ class ListLocks(_LeasePage, frozen=True):
             found, last = await find_names(engine, self.after, is_stale)
             names = sorted(name for name in found if name.startswith(self.prefix.encode()))
         else:  # one lock needs no pages
-            names, last = [self.name.encode()] if self.name.startswith(self.prefix) else [], 0
+            names = [self.name.encode()] if self.name.startswith(self.prefix) else []
+            last = 0
         queues = await read_queues(engine, names, is_stale)
         count = sum(len(queue.holders) + len(queue.waiters) for queue in queues)
 
@@ -118,7 +119,8 @@ def _holder_to_json(engine: Engine, holder: LeaseHolder) -> dict[str, Any]:
     """Return a lease with the lock and the node of the ring that it is for."""
     keys = [item for item in holder.items if item.name[:1] == CLIENT]
     locks = [item for item in keys if is_lock_key(item.key, holder.lease.id)]
-    lock, name = None, None
+    lock = None
+    name = None
     if locks:
         name = locks[0].key.rpartition(b"/")[0]
         value = _shortened(locks[0].value)

@@ -24,7 +24,8 @@ Checks: TypeAlias = Mapping[str, tuple[bool, str]]
 def ready(status: dict[str, Any], disk_free: float) -> Checks:
     """Return the checks of /readyz: whether the node serves clients."""
     behind = status["commit_index"] - status["applied_index"]
-    is_member, unavailable = status["role"] != "NonMember", status["unavailable"]
+    is_member = status["role"] != "NonMember"
+    unavailable = status["unavailable"]
     is_full = 0 <= disk_free < DISK_FREE_BYTES_MIN or "space" in status["fault_codes"]
     is_faulty = any(code not in ("space", "alarm") for code in status["fault_codes"])
     # Clients without a token can see here whether this is the right cluster.

@@ -24,7 +24,8 @@ _PREFIX = CLIENT + LIVE.encode()
 class GetSchedules(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         (keys,) = await read(engine, Range(_PREFIX, after(_PREFIX)), stale=is_stale)
-        pairs, now = ((item.key, item.value) for item in keys.items), time.time()
+        pairs = ((item.key, item.value) for item in keys.items)
+        now = time.time()
         return 200, await compute(engine, lambda: view_all(pairs, now), bool(keys.items)), None
 
 

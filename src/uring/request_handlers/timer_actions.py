@@ -58,7 +58,9 @@ class SteerTimer(ChangingTask, frozen=True):
         return NotFound(f"the set {self.name!r} has no timer {self.timer!r}")
 
     def _changes(self, keys: Keys, stored: StoredTimer) -> Changes:
-        name, old, now = self.timer, Record.of(stored.timer), int(time.time() * 1000)
+        name = self.timer
+        old = Record.of(stored.timer)
+        now = int(time.time() * 1000)
         if stored.timer is None:
             raise self._missing()
         if old is None:

@@ -57,7 +57,8 @@ class GetTimers(ReadingTask, frozen=True):
 
 async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     """Raises NotFound if the set has no timers, no workers, no history and no pause."""
-    keys, now = Keys(name), int(time.time() * 1000)
+    keys = Keys(name)
+    now = int(time.time() * 1000)
     late_before = now - OVERDUE_SECONDS * 1000
     limits = await read_limits(engine, keys, is_stale)
     keyed = await KeyedCounter(engine, keys.keyed, limits, is_stale).count(now, late_before)
@@ -172,7 +173,8 @@ def _claims(
 ) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
     """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
     since = {item.key: item.create_revision for item in workers.items}
-    running, interrupted = [], []
+    running = []
+    interrupted = []
     for item in runs.items:
         if (claim := ClaimInfo.decode(item.value)) is None:
             continue
@@ -187,7 +189,8 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
     """Return the details by problem and timer, and the number of keys that are no problem."""
     problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
     for item in failed.items:
-        failure, name = Failure.decode(item.value), _name(item, keys.failed)
+        failure = Failure.decode(item.value)
+        name = _name(item, keys.failed)
         if failure is None:
             continue
         if failure.error.startswith(TIMED_OUT):

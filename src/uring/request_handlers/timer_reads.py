@@ -62,7 +62,9 @@ async def read_timers(
         keep = keep_of(next(items))
         since = {each.key: each.create_revision for each in workers.items}
         for name in batch:
-            timer, claim, history = next(items), next(items), next(items)
+            timer = next(items)
+            claim = next(items)
+            history = next(items)
             info = ClaimInfo.of(claim)
             is_running = bool(claim and info and is_held(keys, claim, info, since))
             found.append(StoredTimer(name, timer, claim, history, keep, is_running))
@@ -96,7 +98,9 @@ class GetTimer(ReadingTask, frozen=True):
 
 def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str, Any] | None:
     """Return a timer without its data and tracebacks; None if nothing is known of it."""
-    record, claim, events = Record.of(stored.timer), ClaimInfo.of(stored.claim), stored.events(now)
+    record = Record.of(stored.timer)
+    claim = ClaimInfo.of(stored.claim)
+    events = stored.events(now)
     if not (stored.timer or claim or events):
         return None
     timetable = record and record.timetable

@@ -81,7 +81,8 @@ class ListTimers(ReadingTask, frozen=True):
     search: Search
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        keys, now = Keys(self.name), int(time.time() * 1000)
+        keys = Keys(self.name)
+        now = int(time.time() * 1000)
         limits = await read_limits(engine, keys, is_stale)
         names, cursor = await find_names(engine, keys, self.search, limits, is_stale)
         stored = await read_timers(engine, keys, names, is_stale)

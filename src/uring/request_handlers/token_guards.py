@@ -35,10 +35,12 @@ class Failures:
 
     def add(self, address: str) -> Unauthorized | TooManyFailures:
         now = self.clock.seconds()
-        limit, seconds = self.limits.token_failures, self.limits.token_failure_seconds
+        limit = self.limits.token_failures
+        seconds = self.limits.token_failure_seconds
         count, since = self._counts.pop(address, (0, now))
         if now - since >= seconds:
-            count, since = 0, now
+            count = 0
+            since = now
         self._counts[address] = (count + 1, since)
         if len(self._counts) > ADDRESSES_MAX:
             del self._counts[next(iter(self._counts))]

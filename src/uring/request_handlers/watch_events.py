@@ -57,7 +57,8 @@ def message_tails(
     channel: str, prefix: str | None, batch: Sequence[Notification]
 ) -> Sequence[bytes]:
     """Return a WebSocket's messages about ``batch``, from the first field after the rid on."""
-    key, encoded = (channel, prefix, len(batch)), batch[0].encoded
+    key = (channel, prefix, len(batch))
+    encoded = batch[0].encoded
     tails: list[bytes] | None = encoded.get(key)
     if tails is None:
         tails = []
@@ -95,7 +96,8 @@ def _key_event(event: Event) -> dict[str, Any]:
         kind = "Cas" if event.label == CAS else "Put"
         value = text_or_base64(event.new[value_start(event.new) :])
         return {kind: {"scope": 0, "key": key, "new": value, "old": old}}
-    txn, check = event.txn, event.txn.compares[0].operand
+    txn = event.txn
+    check = event.txn.compares[0].operand
     (new,) = (op.value for op in (*txn.then, *txn.otherwise) if isinstance(op, Put))
     return {
         "CasConflict": {
@@ -113,10 +115,12 @@ def _key_event(event: Event) -> dict[str, Any]:
 
 def read_keys(prefix: bytes, view: Readable) -> Pieces:
     """Yield all keys with ``prefix``."""
-    start, more = prefix, True
+    start = prefix
+    more = True
     while more:
         page = keys.read(view, Range(start, keys.after(prefix), PAGE_MAX, PAGE_BYTES), 0)
-        start, more = (page.items[-1].name + b"\0" if page.items else start), page.more
+        start = page.items[-1].name + b"\0" if page.items else start
+        more = page.more
         yield [key_to_json(item) for item in page.items], not more
 
 
@@ -129,7 +133,8 @@ def read_ring(prefix: bytes, view: Readable) -> Pieces:
         for part in _parts(node["vnodes"]):
             if count + len(part) > VNODES_MAX:
                 yield items, False
-                items, count = [], 0
+                items = []
+                count = 0
             items.append({"id": node["id"], "vnodes": part})
             count += len(part)
     yield items, True

@@ -23,7 +23,8 @@ from uring.request_handlers.arguments import (
 )
 from uring.request_handlers.decode import decode
 
-RID_MIN, RID_MAX = -(1 << 63), (1 << 64) - 1
+RID_MIN = -(1 << 63)
+RID_MAX = (1 << 64) - 1
 _FIELDS = dict[str, Raw]
 
 Channel: TypeAlias = Literal["kv", "mring", "uring"]
@@ -89,7 +90,8 @@ def _with_rid(shapes: Iterable[type[Arguments]]) -> Commands:
     """Add the fields that the bodies of REST do not have."""
     found: Commands = {}
     for shape in shapes:
-        name, fields = shape.__name__, list[Any]([("rid", int)])
+        name = shape.__name__
+        fields = list[Any]([("rid", int)])
         if issubclass(shape, ChangingTask):
             fields += [
                 ("idempotency_key", IdempotencyKey | None, None),

@@ -54,7 +54,8 @@ def create(data_dir: Path) -> str:
     if not has_data(data_dir):
         raise TokenFileError(f"{data_dir}: not a node's data directory; add --data-dir DIR")
     name, secret = tokens.new_id_and_secret()
-    path, partial = data_dir / FILE, data_dir / f"{FILE}.new"
+    path = data_dir / FILE
+    partial = data_dir / f"{FILE}.new"
     partial.unlink(missing_ok=True)
     descriptor = os.open(partial, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)
     with os.fdopen(descriptor, "wb") as file:
@@ -107,7 +108,8 @@ class TokenRecovery:
         return Deferred.fromCoroutine(self._add())
 
     async def _add(self) -> None:
-        file, last = str(self._path), ""
+        file = str(self._path)
+        last = ""
         while True:
             try:
                 await update(self._engine, tokens.QUERY, partial(tokens.recover, token=self._token))

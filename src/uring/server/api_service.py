@@ -41,7 +41,8 @@ class Component(Service):
     def __init__(
         self, start: Callable[[], object] | None = None, stop: Callable[[], Any] | None = None
     ) -> None:
-        self._start, self._stop = start, stop
+        self._start = start
+        self._stop = stop
         self.running = start is None  # what is already open must be closed after a failed start
 
     def startService(self) -> None:
@@ -126,7 +127,8 @@ class ApiService(MultiService):
         self._add(partial(timer.start, seconds, now=now), stop)
 
     def _create_site(self, engine: Engine) -> UringSite:
-        settings, self.engine = self.settings, engine
+        settings = self.settings
+        self.engine = engine
         engine.measures.certificates = self.security.expiries()
         own_host = canonical(self._address.rpartition(":")[0])
         self._site = make_site(
@@ -146,7 +148,8 @@ class ApiService(MultiService):
 
         ``peers`` is the factory for the connections of other nodes, which use the first endpoint.
         """
-        settings, reactor = self.settings, self.reactor
+        settings = self.settings
+        reactor = self.reactor
         served: list[tuple[str | None, Any, Any]] = [
             (settings.endpoint, peers, site),
             (settings.http, None, ProbesFactory(site) if settings.client_ca else site),
@@ -155,7 +158,8 @@ class ApiService(MultiService):
         reserve = Reserve(present_limit(), reactor)
         for endpoint, others, clients in served:
             if endpoint is not None:
-                https, limits = self.security.https.get(endpoint), self._limits.peers
+                https = self.security.https.get(endpoint)
+                limits = self._limits.peers
                 factory = PeerOrHttpFactory(
                     others, clients, reactor, https, limits, self._turns, site.overflow, reserve
                 )

@@ -64,5 +64,6 @@ def with_certificate(endpoint: str | None, certificate: str | None, key: str | N
         return endpoint
     if not endpoint.startswith("ssl:") or re.search(r":(certKey|privateKey)=", endpoint):
         return endpoint
-    key, certificate = key.replace(":", r"\:"), certificate.replace(":", r"\:")
+    key = key.replace(":", r"\:")
+    certificate = certificate.replace(":", r"\:")
     return f"{endpoint}:privateKey={key}:certKey={certificate}"

@@ -14,11 +14,14 @@ class EtcdService(ApiService):
     """Any number of these processes serve the same data side by side, and store none."""
 
     def _create(self) -> None:
-        settings, reactor = self.settings, self.reactor
+        settings = self.settings
+        reactor = self.reactor
         assert settings.engine is not None
         engine = EtcdEngine.connect(parse(settings.engine), reactor)
-        engine.node_id, engine.warnings = settings.node_id, self._warnings.shown
-        keepers, site = Keepers(engine, reactor), self._create_site(engine)
+        engine.node_id = settings.node_id
+        engine.warnings = self._warnings.shown
+        keepers = Keepers(engine, reactor)
+        site = self._create_site(engine)
         self.security.warn_of_tokens(settings, engine.access)
         self._add(engine.start, engine.stop)
         self._add(keepers.start, keepers.stop)

@@ -102,7 +102,8 @@ class InitialMembers:
     _is_adding: bool = field(default=False, init=False)
 
     def check(self) -> None:
-        context, engine = self.node.context, self.node.engine
+        context = self.node.context
+        engine = self.node.engine
         if self._is_adding or not self.node.raft.is_leader or not engine.is_current():
             return
         missing = (self.ids - context.members.keys()).intersection(context.mesh.connected())

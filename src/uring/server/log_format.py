@@ -72,7 +72,8 @@ def _text(value: Any) -> str:
 
 def _entry(event: LogEvent) -> dict[str, str]:
     """Return the fields that every event has, and the traceback if there is one."""
-    level, failure = event.get("log_level"), event.get("log_failure")
+    level = event.get("log_level")
+    failure = event.get("log_failure")
     time = datetime.fromtimestamp(event.get("log_time", 0.0), UTC)
     entry = {
         "time": time.isoformat(timespec="microseconds"),
@@ -98,7 +99,8 @@ def json_line(event: LogEvent) -> str:
 def text_line(event: LogEvent) -> str:
     """Return ``event`` as one line of text, followed by an indented traceback."""
     entry = _entry(event)
-    system, message = escape(entry["system"]), escape(entry["message"])
+    system = escape(entry["system"])
+    message = escape(entry["message"])
     line = f"{entry['time']} [{system}#{entry['level']}] {message}\n"
     return line + "".join(f"\t{escape(part)}\n" for part in entry.get("traceback", "").splitlines())
 

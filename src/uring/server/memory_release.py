@@ -73,12 +73,14 @@ class MemoryReleaser:
         now, used = self._last
         share = (used - used_before) / max(now - before, CHECK_SECONDS)
         if share >= max(BUSY_SHARE, IDLE_RATIO * self._peak):
-            self._peak, self._left = max(self._peak, share), RELEASES
+            self._peak = max(self._peak, share)
+            self._left = RELEASES
             self._drop_at = now + CACHE_SECONDS
         elif now >= self._drop_at:
             self._drop_caches()
             # Another thread frees some of this memory, so release it at the next check.
-            self._drop_at, self._not_before = math.inf, now
+            self._drop_at = math.inf
+            self._not_before = now
             return
         elif self._left and now >= self._not_before:
             # After the first drop, the remaining clients have filled the caches again.

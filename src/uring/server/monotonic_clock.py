@@ -112,13 +112,15 @@ class MonotonicReactor:
     def _set_timer(self, due: float) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
-        self._due, self._timer = due, None
+        self._due = due
+        self._timer = None
         if due < math.inf:
             self._timer = self._reactor.callLater(max(0.0, due - self.seconds()), self.run_due)
 
     def run_due(self) -> None:
         """Run the calls that are due.  Calls that they schedule wait for the next iteration."""
-        now, first_new = self.seconds(), next(self._order)
+        now = self.seconds()
+        first_new = next(self._order)
         while self._calls and self._calls[0][:2] < (now, first_new):
             _, _, call = heapq.heappop(self._calls)
             if not call.active():

@@ -67,8 +67,11 @@ def finish(directory: DataDirectory, address: str, keep_owners: bool = False) ->
     The state must have everything that the log has.  ``keep_owners`` leaves locks and partitions as
     they are, which is safe only if no cluster has got further.  Raises StoreFailed.
     """
-    identity, state, log = directory.identity, directory.state, directory.log
-    index, term = state.applied_index, state.applied_term
+    identity = directory.identity
+    state = directory.state
+    log = directory.log
+    index = state.applied_index
+    term = state.applied_term
     transaction = state.begin()
     renew_state(state, transaction, time.time(), keep_owners)
     member = MemberRecord(address, identity.instance_id)

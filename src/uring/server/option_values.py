@@ -98,7 +98,8 @@ def reachable_address(option: str, text: str, example: str) -> str:
     try:
         host, port = parse(without_scheme(text))
     except ValueError:
-        host, port = "", 0
+        host = ""
+        port = 0
     if not port or host in ENDPOINT_KINDS | WILDCARDS:
         raise UsageError(f"--{option}={quoted(text)} is not a node address: use {example}")
     return without_scheme(text)

@@ -74,7 +74,8 @@ def copy_directory(path: Path) -> Path:
 
 def _unapplied(directory: DataDirectory) -> Iterator[list[Entry]]:
     """Yield batches of the log entries that are not applied to the state."""
-    log, applied = directory.log, directory.state.applied_index
+    log = directory.log
+    applied = directory.state.applied_index
     while applied < log.last_index():
         entries = log.entries(applied + 1, log.last_index() + 1, BATCH_BYTES)
         yield entries
@@ -105,7 +106,8 @@ def apply_log(directory: DataDirectory) -> int:
     lost before it could announce the result.  So all entries are kept.  Of membership changes, only
     the cluster version is applied, because the membership will be replaced.
     """
-    machine, state = StateMachine(), directory.state
+    machine = StateMachine()
+    state = directory.state
     for entries in _unapplied(directory):
         transaction = state.begin()
         for entry in entries:
@@ -204,7 +206,8 @@ def warning(path: Path, node_id: int) -> str:
         with as_owner(path) as place:
             return directories.recovery_warning(place, node_id)
     with opened(path, node_id) as directory:
-        members, last = members_of(directory), directory.log.last_index()
+        members = members_of(directory)
+        last = directory.log.last_index()
         term = directory.log.term(last)
     alive = [address for address in members.values() if _listens(address)]
     return WARNING.format(

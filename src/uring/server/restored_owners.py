@@ -43,7 +43,8 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
     The changes are not added to the history, so the caller must skip these revisions.
     """
     replacement = _Replacement(transaction, Batch(revision, RULES, Work()))
-    partitions, items = list(_all_partitions(state)), list[KeyValue]()
+    partitions = list(_all_partitions(state))
+    items = list[KeyValue]()
     for lease in leases.list_all(state, 0, LEASES_MAX):
         names = leases.keys_of(state, lease.id)
         if lease.alive and any(_stands_for_holder(name, lease.id) for name in names):

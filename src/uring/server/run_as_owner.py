@@ -23,7 +23,9 @@ def as_owner(path: Path) -> Iterator[Path]:
         if os.geteuid() != 0:
             yield place
             return
-        found, group, groups = place.stat(), os.getegid(), os.getgroups()
+        found = place.stat()
+        group = os.getegid()
+        groups = os.getgroups()
         with suppress(KeyError):  # in containers the owner may have no name
             name = pwd.getpwuid(found.st_uid).pw_name
             os.setgroups(os.getgrouplist(name, found.st_gid))

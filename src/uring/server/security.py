@@ -117,7 +117,8 @@ def _peer_tls(settings: Settings) -> PeerTls | None:
 
 
 def _secret(settings: Settings) -> Secret | None:
-    name, given = settings.peer_secret_file, os.environ.get(SECRET_VARIABLE)
+    name = settings.peer_secret_file
+    given = os.environ.get(SECRET_VARIABLE)
     if name is None:
         return None if given is None else Secret.in_variable(given)
     if given is not None:

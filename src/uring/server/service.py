@@ -79,7 +79,9 @@ class NodeService(ApiService):
 
     def _create(self) -> None:
         """Create the components, and add them in the order in which they start."""
-        settings, directory, reactor = self.settings, self._directory, self.reactor
+        settings = self.settings
+        directory = self._directory
+        reactor = self.reactor
         threads = {
             name: DiskThread(reactor, f"uring-{name}", reactor.seconds)
             for name in ("log", "background", "reader", "scanner", "probe")
@@ -224,7 +226,8 @@ class NodeService(ApiService):
         """Return facts about the disk (in bytes), the uptime in seconds, and the wall clock."""
         path = self._directory.path
         try:
-            disk, exposed = shutil.disk_usage(path), is_exposed(path)
+            disk = shutil.disk_usage(path)
+            exposed = is_exposed(path)
         except OSError as error:  # the directory is gone
             raise self._directory.state.health.fail(error) from error
         uptime = self.reactor.seconds() - self._started_at

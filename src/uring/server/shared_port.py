@@ -80,7 +80,8 @@ class ProtocolDetector(Protocol):
             turns.later(self._continue, True)
             return
         try:
-            factory, received = self._factory, self._received
+            factory = self._factory
+            received = self._received
             if received.startswith(TLS_HANDSHAKE) == (factory.https is not None):
                 self._pass_on(factory.client_protocol(self._address, self.transport), received)
             else:

@@ -36,7 +36,8 @@ def twist_uring() -> str:
     ``uv tool`` and ``pipx`` put only the command ``uring`` on the PATH, and the ``twist`` of
     another environment does not find the plugin.
     """
-    own, found = Path(sysconfig.get_path("scripts"), "twist"), shutil.which("twist")
+    own = Path(sysconfig.get_path("scripts"), "twist")
+    found = shutil.which("twist")
     if not own.exists():
         return f"{shlex.quote(sys.executable)} -m twisted uring"
     return "twist uring" if found and own.samefile(found) else f"{shlex.quote(str(own))} uring"

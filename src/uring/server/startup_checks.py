@@ -44,7 +44,8 @@ def open_data(settings: Settings) -> DataDirectory:
 
     Raises DirectoryError or ValueError.
     """
-    path, size = Path(settings.data_dir), settings.journal_mb << 20
+    path = Path(settings.data_dir)
+    size = settings.journal_mb << 20
     if has_format_1(path):
         from uring.raft_node.format1 import directories
 
@@ -128,7 +129,8 @@ def backup_problem(settings: Settings) -> str | None:
     """
     if settings.backup_dir is None:
         return None
-    path, reserve = Path(settings.backup_dir), settings.disk_reserve_mb << 20
+    path = Path(settings.backup_dir)
+    reserve = settings.disk_reserve_mb << 20
     try:
         with reachable(path) as place, as_owner(_existing(Path(settings.data_dir).absolute())):
             Archive(place, "check", settings.node_id, 1, reserve).begin().discard()

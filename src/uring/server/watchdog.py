@@ -74,7 +74,8 @@ class Watchdog(TimerService):
         """Count the checks since the reactor has last run."""
         done = self._progress()
         self._missed = 0 if self._has_run or done != self._done else self._missed + 1
-        self._has_run, self._done = False, done
+        self._has_run = False
+        self._done = done
         if self._missed == self.checks:
             where = _innermost_calls(sys._current_frames().get(self._reactor_thread))
             self._on_hang(f"the reactor has been blocked for {self.checks} s, at {where}")

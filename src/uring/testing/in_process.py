@@ -83,7 +83,8 @@ async def _start(options: tuple[str, ...]) -> TestingNode:
         prefix="uring-", dir=_MEMORY if os.access(_MEMORY, os.W_OK) else None
     )
     with ExitStack() as ports:
-        endpoint, etcd = _reserve_address(ports), _reserve_address(ports)
+        endpoint = _reserve_address(ports)
+        etcd = _reserve_address(ports)
         if sys.platform != "linux":  # other systems let no second socket bind such a port
             ports.close()
         service = EmbeddedNode(

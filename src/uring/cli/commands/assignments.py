@@ -60,7 +60,8 @@ def list_(
     if set_name is None:
         if failing or partition is not None:
             raise click.UsageError("--failing and --partition need a SET")
-        sets, counts = client.all_assignments(), ("items", "failing", "workers")
+        sets = client.all_assignments()
+        counts = ("items", "failing", "workers")
         rows = [(each["name"], *(each[count] for count in counts)) for each in sets]
         show_list(settings, sets, rows, "set", *counts)
         return

@@ -65,7 +65,8 @@ def backup(settings: Settings, file: Path, force: bool) -> None:
             except (UringError, BackupDamaged) as problem:
                 refusals[endpoint] = problem
             else:
-                revision, index = manifest.revision, manifest.index
+                revision = manifest.revision
+                index = manifest.index
                 text = f"{file}: {file.stat().st_size} bytes, revision {revision}, index {index}"
                 show(settings, {"file": str(file), "revision": revision, "index": index}, text)
                 return

@@ -142,8 +142,10 @@ def _remove(client: Client, prefix: str) -> None:
 
 
 def _show(settings: Settings, load: Load, clients: int, size: int) -> None:
-    answered, rate = load.answered, load.rate
-    reading, writing = load.latencies["read"].json(), load.latencies["write"].json()
+    answered = load.answered
+    rate = load.rate
+    reading = load.latencies["read"].json()
+    writing = load.latencies["write"].json()
     if settings.json:
         show_json(
             {

@@ -109,12 +109,14 @@ def _assigns_work(key: bytes) -> bool:
 
 def _batches(items: list[KeyValue]) -> Iterator[list[KeyValue]]:
     """Yield the keys of a page in parts that fit into a request."""
-    batch, size = list[KeyValue](), 0
+    batch = list[KeyValue]()
+    size = 0
     for item in items:
         added = len(item.key) + len(item.value)
         if batch and size + added > PUT_BYTES_MAX:
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(item)
         size += added
     if batch:

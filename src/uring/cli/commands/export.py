@@ -41,7 +41,8 @@ class Export:
     left_out: int = field(default=0, init=False)
 
     async def records(self, prefix: str) -> AsyncIterator[Record]:
-        leases, cursor = BulkLeases(self._client), None
+        leases = BulkLeases(self._client)
+        cursor = None
         while cursor != "":
             page = await self._client.page(prefix, cursor, PAGE_KEYS)
             ttls = await leases.ttls(item.lease for item in page.items)

@@ -60,7 +60,8 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
             cast(BaseClient, AwaitableClient(client)), include_running, name, advance
         )
         complete(importing.run(read_records(file, name, warn)))
-    stored, left_out = importing.stored, importing.left_out
+    stored = importing.stored
+    left_out = importing.left_out
     result = {"stored": stored} | ({"left_out": left_out} if left_out else {})
     result |= {"kept_timers": importing.kept_timers} if importing.kept_timers else {}
     show(settings, result, f"{stored} keys stored")

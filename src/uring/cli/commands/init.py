@@ -130,15 +130,18 @@ def init(
     folder: ClusterFolder
     if for_compose:
         folder = ComposeFolder(directory, port or DEFAULT_PORT, image, names)
-        hosts, names = compose.addresses(int(nodes or 3)), (compose.SHARED_NAME, *names)
+        hosts = compose.addresses(int(nodes or 3))
+        names = (compose.SHARED_NAME, *names)
     elif for_kubernetes:
         folder = KubernetesFolder(directory, namespace or "uring", image or "", not namespace)
-        hosts, names = folder.pods(), (*folder.service_names(), *names)
+        hosts = folder.pods()
+        names = (*folder.service_names(), *names)
     else:
         folder = _existing_or_plain(directory)
     _check_usage(hosts, renew, add, node_id, names, bool(clients) or require_certificates)
     lifetime = timedelta(seconds=valid_for)
-    clients, is_new = tuple(dict.fromkeys(clients)), bool(hosts) and not add
+    clients = tuple(dict.fromkeys(clients))
+    is_new = bool(hosts) and not add
     with _errors_stop(directory):
         _refuse_to_overwrite(folder, is_new, clients)
         if is_new:

@@ -33,7 +33,8 @@ def list_(settings: Settings) -> None:
     You can query any node, even one that was removed or has no leader.
     """
     cluster = _cluster(settings)
-    leader, status = cluster.leader, cluster.results[0].status
+    leader = cluster.leader
+    status = cluster.results[0].status
     shown = [
         {
             "id": member.id,

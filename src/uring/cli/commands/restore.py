@@ -52,7 +52,8 @@ def restore(
     with file_errors(file):
         if check:
             contents = _preview(settings, file)
-            manifest, done = contents.manifest, f"{file}: complete; cluster"
+            manifest = contents.manifest
+            done = f"{file}: complete; cluster"
             keys: int | None = contents.keys
         elif node_id is None or advertise is None:
             raise click.UsageError("name the new node: --id 1 --advertise HOST:PORT")
@@ -87,7 +88,8 @@ def _preview(settings: Settings, file: Path) -> Contents:
 
 
 def _describe(contents: Contents) -> str:
-    manifest, keys = contents.manifest, f"{contents.keys:,} key{'' if contents.keys == 1 else 's'}"
+    manifest = contents.manifest
+    keys = f"{contents.keys:,} key{'' if contents.keys == 1 else 's'}"
     return (
         f"{contents.path}: {keys} of cluster {manifest.cluster[:8]}, backed up by node "
         f"{manifest.node} at {local_time(manifest.taken)}"

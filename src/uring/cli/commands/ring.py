@@ -173,7 +173,8 @@ def plan(
     if settings.json:
         show_json(found)
         return
-    before, after = found["loads"]["before"], found["loads"]["after"]
+    before = found["loads"]["before"]
+    after = found["loads"]["after"]
     moved = _given_away(found["relocations"])
     rows = [
         (name, before.get(name, 0), after.get(name, 0), moved.get(name, 0))

@@ -37,7 +37,8 @@ from uring.utils.runtime.tls_contexts import authorities
 FAILED = 1
 HOST = "127.0.0.1"
 NODES = 3
-_FIRST_PORT, _LAST_PORT = 8081, 9081
+_FIRST_PORT = 8081
+_LAST_PORT = 9081
 
 
 @click.command()
@@ -145,7 +146,8 @@ def _free_port() -> int:
 
 def _explain(cluster: Cluster, settings: Settings) -> None:
     """Print what to do with the cluster."""
-    program, first = _program(), cluster.scheme + cluster.servers[0].address
+    program = _program()
+    first = cluster.scheme + cluster.servers[0].address
     files = {"--ca": cluster.ca, "--token-file": cluster.token_file}
     if settings.endpoints:  # without options, the commands would go to another cluster
         options = [word for name, file in files.items() if file for word in (name, file)]

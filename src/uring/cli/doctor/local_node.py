@@ -135,7 +135,8 @@ class LocalNode:
     def _not_running(self, can_start: bool) -> Finding:
         if not has_data(self.path):
             settings = self.settings
-            start, place = settings.command, shlex.quote(str(self.path))
+            start = settings.command
+            place = shlex.quote(str(self.path))
             if not (settings.peers or settings.bootstrap or settings.initial_cluster):
                 start += " --peer HOST:PORT"
             restore = ""
@@ -197,9 +198,11 @@ class LocalNode:
 
     def _port_taken(self, view: ClusterView, host: str, port: int) -> Iterator[Finding]:
         """Report the listener at a port, unless it is the node itself."""
-        listener, process = self.machine.listener(host, port), self.process
+        listener = self.machine.listener(host, port)
+        process = self.process
         address = format_address(host, port)
-        there, detail = view.at(address), ""
+        there = view.at(address)
+        detail = ""
         if there is not None and there.answered:
             detail = f"node {there.id} of cluster {there.cluster or '(none)'} answers"
         # A proxy may listen for the node, or its process may be invisible.
@@ -269,7 +272,8 @@ class LocalNode:
             text = f"{place} is not a directory"
             yield Finding(Kind.DIRECTORY, self.name, text, next=[f"ls -l {place}"])
             return
-        disk, inodes = shutil.disk_usage(place), os.statvfs(place)
+        disk = shutil.disk_usage(place)
+        inodes = os.statvfs(place)
         reserve = self.settings.disk_reserve_mb * MIB
         full = disk_full(self.name, disk.free, disk.total, reserve, str(place))
         if is_nearly_full(disk.free, disk.total, reserve):

@@ -57,7 +57,8 @@ def _with_options(settings: Settings, advice: str) -> str:
     """Return a command with the options that the doctor itself needed to reach the cluster."""
     if not advice.startswith("uring ") or advice.startswith(_WITHOUT_CLUSTER):
         return advice
-    words, options = advice.partition("  #")[0].split(), []
+    words = advice.partition("  #")[0].split()
+    options = []
     for name, option in _CONNECTING.items():
         source = settings.sources.get(name)
         if source and source.kind is ParameterSource.COMMANDLINE and option not in words:
@@ -90,7 +91,8 @@ def _show_text(view: ClusterView, findings: list[Finding]) -> None:
         if any(each.status.get("engine") for each in cluster.results):  # it has no members
             click.echo(f"cluster {cluster.id}: the data is in etcd\n")
             continue
-        members, leader = len(cluster.members), cluster.leader
+        members = len(cluster.members)
+        leader = cluster.leader
         leads = f"node {leader.id} leads" if leader is not None else "no leader"
         click.echo(f"cluster {cluster.id}: {members} member{'s' * (members != 1)}, {leads}")
         show_table(
@@ -124,7 +126,8 @@ def _row(
     cluster: Cluster, member: MemberView, clock: tuple[float, float] | None
 ) -> tuple[Any, ...]:
     entry = member.latest
-    applied, free = entry.get("applied_index"), entry.get("disk_free", -1)
+    applied = entry.get("applied_index")
+    free = entry.get("disk_free", -1)
     writes_ms = member.answer.writes_ms if member.answer is not None else ()
     return (
         member.id,

@@ -117,7 +117,8 @@ def _ttl(found: dict[str, Any]) -> float | None:
     except ValueError as problem:
         raise ValueError(f"the ttl {problem}") from None
     if not TTL_SECONDS_MIN <= ttl <= TTL_SECONDS_MAX:
-        least, most = format_duration(TTL_SECONDS_MIN), format_duration(TTL_SECONDS_MAX)
+        least = format_duration(TTL_SECONDS_MIN)
+        most = format_duration(TTL_SECONDS_MAX)
         raise ValueError(f"the ttl must be from {least} to {most}; leave it out to keep the key")
     return ttl
 

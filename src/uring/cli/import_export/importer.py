@@ -124,10 +124,12 @@ class Import:
 
     async def _store_progress(self, record: Record, progress: tuple[int, ...]) -> bool:
         """Store a key of a schedule unless that has come further; tell whether it was."""
-        self._sending, revision = [record], 0
+        self._sending = [record]
+        revision = 0
         while True:
             unchanged = compare(record.key, "revision", revision)
-            put, get = put_op(record.key, record.value), get_op(record.key)
+            put = put_op(record.key, record.value)
+            get = get_op(record.key)
             done = await self._client.txn([unchanged], [put], [get])
             if done.succeeded:
                 return True
@@ -144,7 +146,9 @@ class Import:
 
     async def _send_group(self) -> None:
         await self._send_timers()
-        records, self._group, self._size = list(self._group.values()), {}, 0
+        records = list(self._group.values())
+        self._group = {}
+        self._size = 0
         new: dict[float, int] = {}
         for batch in _batches(records):
             await self._send(batch, new)
@@ -229,7 +233,8 @@ def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
     for record in records:
         if batch and (size + _size(record) > BATCH_BYTES_MAX or len(batch) == TXN_OPERATIONS_MAX):
             yield batch
-            batch, size = [], 0
+            batch = []
+            size = 0
         batch.append(record)
         size += _size(record)
     if batch:

@@ -70,7 +70,9 @@ class TimerImport:
     async def store(self, client: BaseClient) -> tuple[int, int]:
         """Store the timers that do not exist; return the numbers of new keys and of the others."""
         new = [(timers.Keys(set_name), name, it) for (set_name, name), it in self._timers.items()]
-        total, self.records, self._timers = len(new), [], {}
+        total = len(new)
+        self.records = []
+        self._timers = {}
         claims: dict[str, int] = {}  # a cancelled timer with the same name may still be running
         while new:
             names = [key for keys, name, _ in new for key in (keys.timer + name, keys.run + name)]

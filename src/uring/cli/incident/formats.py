@@ -118,7 +118,8 @@ def _lane(report: Report, node: int) -> str:
     parts = []
     for span in spans(report, node):
         began = max(span.began, report.began)
-        left, width = 100 * (began - report.began) / length, 100 * (span.ended - began) / length
+        left = 100 * (began - report.began) / length
+        width = 100 * (span.ended - began) / length
         title = f"from {_date(span.began)[11:]} to {_date(span.ended)[11:]}"
         parts.append(
             f'<i class="{span.kind}" style="left:{left:.3f}%;width:{width:.3f}%" '

@@ -92,7 +92,8 @@ class ClusterFolder:
 
     def shared_names(self) -> list[str]:
         """Return the names of ``--name`` that the certificates of all nodes have."""
-        names, own = [], []
+        names = []
+        own = []
         for node_id, address in self.addresses().items():
             file = self.node(node_id) / "node.pem"
             pem = read_pem(file)
@@ -138,7 +139,8 @@ class ClusterFolder:
         self, address: Address, node_id: int | None, names: Sequence[str], lifetime: timedelta
     ) -> int:
         """Write the folder of a node that an admin then adds to the cluster; return its ID."""
-        authority, others = self._authority(), self.addresses()
+        authority = self._authority()
+        others = self.addresses()
         if not others:
             raise ValueError(f"{self.path} contains no node folders, so the members are unknown")
         _require_distinct([*others.values(), address])
@@ -190,7 +192,8 @@ class ClusterFolder:
 
         The keys stay, so that a renewal is one public file, and cannot be half done.
         """
-        authority, certificates = self._authority(), {}
+        authority = self._authority()
+        certificates = {}
         files = {self.node(each) / "node.pem": names for each in self.node_ids()}
         if not files:
             raise ValueError(f"{self.path} contains no node folders")

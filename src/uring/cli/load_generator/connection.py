@@ -29,7 +29,8 @@ class Connection(ABC):
     stream: Stream
 
     def __init__(self, runtime: Runtime, endpoint: str) -> None:
-        self.runtime, self.endpoint = runtime, endpoint
+        self.runtime = runtime
+        self.endpoint = endpoint
         self.on_samples: Callable[[list[Sample]], None] = lambda samples: None
         self.on_lost: Callable[[UringError], None] = lambda error: None
 

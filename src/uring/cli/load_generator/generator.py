@@ -42,7 +42,8 @@ class Latencies:
 
     def percentile(self, percent: float) -> float:
         """Return the time within which ``percent`` of the requests were answered; 0 for none."""
-        wanted, seen = self.count * percent / 100, 0
+        wanted = self.count * percent / 100
+        seen = 0
         for seconds, count in sorted(self._rounded.items()):
             seen += count
             if seen >= wanted:
@@ -187,7 +188,8 @@ class Load:
         window.changed.notify()
 
     def _received(self, window: _Window, samples: list[Sample]) -> None:
-        now, served = self.runtime.seconds(), 0
+        now = self.runtime.seconds()
+        served = 0
         for outcome, seconds, count in samples:
             window.heard_at = now
             window.waiting -= count

@@ -209,7 +209,8 @@ class SecureCluster(Cluster):
 
     def __init__(self, folder: ClusterFolder, reactor: Any) -> None:
         super().__init__((), folder.path, reactor=reactor)
-        self.ca, self.token_file = str(folder.admin / "ca.pem"), str(folder.admin / "token")
+        self.ca = str(folder.admin / "ca.pem")
+        self.token_file = str(folder.admin / "token")
         self._token = read_secret(self.token_file, self.token_file)
         self.servers = [
             _ConfiguredServer(

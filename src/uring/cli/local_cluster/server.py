@@ -102,7 +102,9 @@ class UringServer(ProcessProtocol):
         """Start the process.  The node serves a moment later."""
         if self.running:
             raise RuntimeError(f"node {self.node_id} is already running")
-        self._is_stopping, self._output, self._exit = False, b"", Deferred()
+        self._is_stopping = False
+        self._output = b""
+        self._exit = Deferred()
         self._exit.addCallback(self._call_on_exit)
         self.data_dir.parent.mkdir(parents=True, exist_ok=True)
         if self.log_file is not None:

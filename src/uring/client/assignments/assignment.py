@@ -33,8 +33,11 @@ class Assignment(FencedKey, Generic[Data]):
         self.data = None  # type: ignore[assignment]  # set before the work is called
         # The partition's token alone would stay the same if the item is removed and added again.
         self.token = max(part.token, stored.revision)
-        self._part, self._stored, self._on_loss = part, stored, on_loss
-        self._calls, self._runtime = part._calls, part._runtime
+        self._part = part
+        self._stored = stored
+        self._on_loss = on_loss
+        self._calls = part._calls
+        self._runtime = part._runtime
         self._changed = Condition(self._runtime)
 
     @property

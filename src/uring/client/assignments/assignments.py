@@ -85,10 +85,13 @@ class Assignments(Generic[Data]):
         check_name("the name of a set of items", name, SET_NAME_BYTES_MAX)
         if "/" in name or not name.isprintable():
             raise InvalidValue(f"{name!r}: a set's name must be printable and contain no /")
-        self.name, self._context, self._keys = name, context, Keys(name)
+        self.name = name
+        self._context = context
+        self._keys = Keys(name)
         # With any other number, each partition would have to watch the items of many others.
         self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
-        self._worker, self._grace = worker, grace
+        self._worker = worker
+        self._grace = grace
         self._data_type = DataType(data_type)
         self._partitions = self._new_partitions()
         self._running_in: Hashable | None = None
@@ -108,7 +111,8 @@ class Assignments(Generic[Data]):
     def partitions(self) -> Partitions:
         """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
         if self._is_running and self._context.runtime.has_ended(self._running_in):  # after a fork
-            self._partitions, self._is_running = self._new_partitions(), False
+            self._partitions = self._new_partitions()
+            self._is_running = False
         return self._partitions
 
     # -- from any process ------------------------------------------------------------------------
@@ -154,7 +158,8 @@ class Assignments(Generic[Data]):
         """
         check_text("prefix", prefix)
         check_flag("failing", failing)
-        items, errors = await self._read(self._keys.items), await self._read(self._keys.errors)
+        items = await self._read(self._keys.items)
+        errors = await self._read(self._keys.errors)
         names = sorted(name for name in items if name.startswith(prefix))
         found = (self._as_info(name, items[name], errors.get(name)) for name in names)
         return [each for each in found if each.error or not failing]
@@ -258,7 +263,8 @@ class Assignments(Generic[Data]):
             partitions = self._partitions = self._new_partitions()
         report = partial(report_item, self._context.tracers, self.name)
         shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type, report)
-        self._running_in, self._is_running = runtime.current_loop(), True
+        self._running_in = runtime.current_loop()
+        self._is_running = True
         try:
             await partitions._run(
                 lambda part: Follower(self._context, self._keys, shared, part).serve(), stop_within

@@ -19,8 +19,10 @@ class ErrorStore:
     """Writes item errors one at a time, so that a flood of errors cannot delay lease renewals."""
 
     def __init__(self, keys: Keys, part: Partition) -> None:
-        self._keys, self._part = keys, part
-        self._calls, self._runtime = part._calls, part._runtime
+        self._keys = keys
+        self._part = part
+        self._calls = part._calls
+        self._runtime = part._runtime
         self._pending: dict[str, tuple[Item, str | None]] = {}
         self._stored: set[str] | None = None
         """The keys that may exist, including those of previous owners; None until they are read."""

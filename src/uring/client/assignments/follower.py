@@ -27,8 +27,11 @@ for as long as no node has room for it.
 
 class Follower:
     def __init__(self, context: Context, keys: Keys, work: Work, part: Partition) -> None:
-        self._context, self._runtime = context, context.runtime
-        self._keys, self._work, self._part = keys, work, part
+        self._context = context
+        self._runtime = context.runtime
+        self._keys = keys
+        self._work = work
+        self._part = part
         self._errors = ErrorStore(keys, part)
         self._items: dict[str, Item] = {}
         self._runners: dict[str, Runner] = {}
@@ -100,7 +103,8 @@ class Follower:
         self._runtime.start(runner.serve(), partial(self._finished, name))
 
     def _finished(self, name: str) -> None:
-        runner, item = self._runners.pop(name), self._items.get(name)
+        runner = self._runners.pop(name)
+        item = self._items.get(name)
         runner.close()
         if item is not None and item.revision != runner.stored.revision and not self._is_stopping:
             self._start(name, item)

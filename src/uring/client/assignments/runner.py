@@ -83,8 +83,12 @@ class Runner:
         stored: Item,
         report: Callable[[str | None], None],
     ) -> None:
-        self.item, self.stored = Assignment(part, name, stored, self._limit_stop), stored
-        self._work, self._runtime, self._part, self._report = work, work.runtime, part, report
+        self.item = Assignment(part, name, stored, self._limit_stop)
+        self.stored = stored
+        self._work = work
+        self._runtime = work.runtime
+        self._part = part
+        self._report = report
         self._is_confirmed = False
         self._backoff = PAUSE_SECONDS
         self._error: str | None = None
@@ -93,7 +97,8 @@ class Runner:
         self._stop_limits = ExitStack()
 
     async def serve(self) -> None:
-        item, runtime = self.item, self._runtime
+        item = self.item
+        runtime = self._runtime
         while item._loss is None:
             recovery = runtime.call_later(RECOVERED_SECONDS, self._recover)
             try:
@@ -135,7 +140,8 @@ class Runner:
 
     def _fail(self, text: str | None, error: BaseException | None = None) -> None:
         """Report an error.  Thousands of items may keep failing, so a recurring one is quieter."""
-        log, title = self._runtime.log, self.item.title
+        log = self._runtime.log
+        title = self.item.title
         if text == self._error:
             log.info("the work on {item} has failed again: {error}", item=title, error=text)
         elif error is None:
@@ -165,7 +171,8 @@ class Runner:
 
     def _limit_stop(self) -> None:
         """Name work that ignores its loss, before ``stop_within`` kills the process."""
-        part, seconds = self._part, STUCK_SECONDS
+        part = self._part
+        seconds = STUCK_SECONDS
         if part.stop_within is not None:
             seconds = min(seconds, part.stop_within / 2)
             if part._loss is None:  # otherwise, the partition has set this limit

@@ -71,7 +71,9 @@ class Conversation:
         on_message: Callable[[Any], None],
         on_close: Callable[[str], None],
     ) -> None:
-        self._engines, self._on_message, self._on_close = engines, on_message, on_close
+        self._engines = engines
+        self._on_message = on_message
+        self._on_close = on_close
         self.is_open = self.is_connected = False
         self._gathered: list[Any] = []
         self._replies: list[Any] = []

@@ -26,7 +26,8 @@ class RunningEngine:
     """A started etcd engine, which runs until the client is closed."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
-        runtime, limits = runtime_in(host), given.limits
+        runtime = runtime_in(host)
+        limits = given.limits
         # The client repeats a write until its time-out, so the marker must last as long.
         marker_seconds = max(KEEP_SECONDS, min(limits.timeout, 86_400))
         self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
@@ -61,7 +62,9 @@ class EngineHost:
     """Owns the engine for one event loop, and tracks the calls and connections that use it."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
-        self.host, self._address, self._given = host, address, given
+        self.host = host
+        self._address = address
+        self._given = given
         self.witness = Witness(
             host, self._endpoints, address.ca, None, self._about_etcd(), address.certificate
         )
@@ -127,7 +130,8 @@ class EngineHost:
     def _stop_if_unused(self) -> None:
         running = self._running
         if running is not None and not self._users:
-            self._running, self._stopping = None, self.host.start(self._stop(running))
+            self._stopping = self.host.start(self._stop(running))
+            self._running = None
 
     async def _stop(self, running: RunningEngine) -> None:
         try:

@@ -69,7 +69,8 @@ async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
 
     Raises UringError if etcd is unavailable or rejects the client.
     """
-    engine, name = running.engine, operation.name
+    engine = running.engine
+    name = operation.name
     is_about_engine = name in _ABOUT_THE_ENGINE or name in _PUBLIC
     # Without a leader, this takes as long as the attempt to read the tokens.
     asking = engine.runtime.start(engine.health.refresh()) if is_about_engine else None

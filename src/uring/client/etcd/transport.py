@@ -46,7 +46,8 @@ class EtcdTransport(failover.Transport):
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         super().__init__(host, address.endpoints[:1], given.limits, given.token)
         self._engines = engines = EngineHost(host, address, given)
-        self.witness, self.start_keepers = engines.witness, engines.start_keepers
+        self.witness = engines.witness
+        self.start_keepers = engines.start_keepers
         self._shared: DirectConnection | None = None
         self._opening: Task[None] | None = None
         self._connections: set[DirectConnection] = set()
@@ -110,7 +111,8 @@ class EtcdTransport(failover.Transport):
     async def _operate(self, operation: Operation, limit: float) -> Answer:
         from uring.client.etcd.operations import carry_out  # most programs never need it
 
-        host, user = self._runtime, object()
+        host = self._runtime
+        user = object()
         work = carry_out(self._engines.enter(user), operation)
         try:
             answer = await host.timeout(limit, await_in(host, work))

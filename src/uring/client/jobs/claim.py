@@ -112,8 +112,10 @@ class Claim:
         after one TTL.  The process then gives up its lease, so that the run does not stay claimed
         forever.
         """
-        session, runtime = self.session, self.session.runtime
-        give_up_at, first = runtime.seconds() + session.ttl, session.lease
+        session = self.session
+        runtime = self.session.runtime
+        give_up_at = runtime.seconds() + session.ttl
+        first = session.lease
         while session.error is None:
             try:
                 return await session.writer.write(self.name, conditions, changes, once)

@@ -30,7 +30,9 @@ class JobClock:
     def __init__(self, context: Context, on_change: Callable[[], None]) -> None:
         self.ahead = 0
         """How many seconds the wall clock is ahead, or 0 if it is within the tolerance."""
-        self._context, self._runtime, self._on_change = context, context.runtime, on_change
+        self._context = context
+        self._runtime = context.runtime
+        self._on_change = on_change
         self._origin: float | None = None
         """The cluster's time when the monotonic clock was zero."""
         self._was_compared = self._is_wanted = False
@@ -67,7 +69,8 @@ class JobClock:
                 await self._runtime.sleep(RETRY_SECONDS)
                 continue
             self._report(round(self._excess()))
-            self._was_compared, self._is_wanted = True, False
+            self._was_compared = True
+            self._is_wanted = False
             self._changed.notify()
             wait = RECHECK_SECONDS if self.ahead else CHECK_SECONDS
             await self._changed.until(lambda: self._is_wanted, wait)

@@ -29,7 +29,8 @@ def normalize(cron: str) -> str:
 
 @lru_cache(maxsize=256)  # one warning is enough for any number of timers
 def warn_of_pitfalls(cron: str) -> None:
-    fields, log = cron.split(), StandardLog()
+    fields = cron.split()
+    log = StandardLog()
     for (unit, size), field in zip(reversed(_FIELD_SIZES.items()), reversed(fields), strict=False):
         if any(int(step) > size for step in re.findall(r"/(\d+)", field)):
             log.warn(

@@ -29,7 +29,8 @@ class Service:
     """The name of the schedule or timer set."""
 
     def __init__(self, context: Context) -> None:
-        self._context, self._runtime = context, context.runtime
+        self._context = context
+        self._runtime = context.runtime
         self._job: Job | None = None
         self._serving: Task[None] | None = None
         self._waiter: Waiter | None = None
@@ -89,7 +90,9 @@ class Service:
         if self._serving is not None:
             if self._is_running and not self._is_stopping:
                 raise RuntimeError(f"{self.name!r} is already running; call stop() first")
-            self._serving, self._waiter, self._is_stopping = None, None, False
+            self._serving = None
+            self._waiter = None
+            self._is_stopping = False
         self._job = job
         job.is_stopping = self._is_stopping
         time_travel.workers[self] = self._runtime.threadsafe()
@@ -217,7 +220,8 @@ class Waiter:
 
 async def run_all(context: Context) -> None:
     """Wait for all of a client's schedules and timer sets, and stop them on SIGTERM."""
-    waiter, waiters = Waiter(context), context.state.shared(Waiter)
+    waiter = Waiter(context)
+    waiters = context.state.shared(Waiter)
     for each in list(context.state.workers):
         if isinstance(each, Service):
             waiter.add(each)

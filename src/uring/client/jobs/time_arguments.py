@@ -16,7 +16,8 @@ from uring.core.recipes.due_times import EPOCH, TIME_MAX, Timetable, find_zone, 
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-EVERY_SECONDS_MIN, EVERY_SECONDS_MAX = 0.01, 366 * 24 * 3600
+EVERY_SECONDS_MIN = 0.01
+EVERY_SECONDS_MAX = 366 * 24 * 3600
 
 
 def now_ms(context: Context) -> int:

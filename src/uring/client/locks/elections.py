@@ -179,7 +179,8 @@ class Election:
             self._interrupt()
 
     def _interrupt(self) -> None:
-        self._is_stopping, candidacy = True, self._candidacy
+        self._is_stopping = True
+        candidacy = self._candidacy
         if candidacy is not None and candidacy.token:
             candidacy._step_down()
         elif candidacy is not None:

@@ -14,7 +14,8 @@ from uring.core.recipes.locks import count_holders, is_lock_key, split_limit
 from uring.errors import OutcomeUnknown, Unavailable, UringError
 from uring.utils.runtime.base import Runtime
 
-NAMES_MAX, NAME_CHARACTERS = 3, 80
+NAMES_MAX = 3
+NAME_CHARACTERS = 80
 
 
 @frozen

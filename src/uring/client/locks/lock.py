@@ -172,7 +172,8 @@ class Lock(FencedKey):
             block.end()
 
     async def _acquire(self) -> int:
-        self._releasing, self._in_loop = None, self._runtime.threadsafe()
+        self._releasing = None
+        self._in_loop = self._runtime.threadsafe()
         self._context.state.resources[self] = None
         deadline = self._runtime.seconds() + self.wait if self.wait else None
         try:
@@ -195,7 +196,8 @@ class Lock(FencedKey):
 
     async def _give_up(self, refusal: LockTimeout) -> LockTimeout:
         """Leave the queue, and meanwhile find out who holds the lock, and if a node answers."""
-        runtime, place = self._runtime, self._place
+        runtime = self._runtime
+        place = self._place
         was_behind = place is not None and place.token != 0 and not place.is_first
         seconds = ANSWER_SECONDS if was_behind and self.wait else NAMING_SECONDS
         reading = runtime.start(read_holders(self._calls, runtime, self.name, self.key, seconds))
@@ -227,8 +229,11 @@ class Lock(FencedKey):
     async def _release(self, seconds: float) -> None:
         self._check()
         self._end_block()
-        was_held, valid_for = bool(self.token), self._lease.seconds_left if self._lease else 0.0
-        self._acquired, self.token, self._loss_waiters = False, 0, {}
+        was_held = bool(self.token)
+        valid_for = self._lease.seconds_left if self._lease else 0.0
+        self._acquired = False
+        self.token = 0
+        self._loss_waiters = {}
         if self._place is not None and self._releasing is None:
             self._releasing = self._runtime.start(self._leave(self._place, was_held, valid_for))
         self._changed.notify()
@@ -303,7 +308,8 @@ class Lock(FencedKey):
             await place.advance()
         if place.is_gone or not place.lease.seconds_left or self._releasing is not None:
             return
-        self.token, self._acquired = place.token, True
+        self.token = place.token
+        self._acquired = True
         self._changed.notify()
         with suppress(UringError):  # without news, the lease still tells whether the lock is held
             while self._acquired:

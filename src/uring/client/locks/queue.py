@@ -50,7 +50,8 @@ def check_name(name: str) -> str:
 async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
     """Return the keys in the lock's queue, holder first, and the revision of the read."""
     found: list[Item] = []
-    revision, cursor = 0, None
+    revision = 0
+    cursor = None
     while True:
         page = await calls.page(f"{name}/", cursor, 1000)
         # Later pages may include newer keys, but all keys of the first page's revision are found.
@@ -74,11 +75,14 @@ class Place:
     def __init__(
         self, context: Context, name: str, lease: HeldLease, on_gone: Callable[[], None]
     ) -> None:
-        self.name, self.lease = name, lease
+        self.name = name
+        self.lease = lease
         self.token = 0
         self.is_first = False
         self.is_gone = False
-        self._context, self._calls, self._on_gone = context, lease.calls, on_gone
+        self._context = context
+        self._calls = lease.calls
+        self._on_gone = on_gone
         self._changed = Condition(context.runtime)
         self._feed = Feed(self._received, self._changed.notify)
         self._request: Command | None = None
@@ -91,7 +95,8 @@ class Place:
 
     async def enter(self, value: Value) -> None:
         await self._calls.former.revoke(self._calls)  # one of them may be in this queue
-        lease, sent_at = self.lease, self._context.runtime.seconds()
+        lease = self.lease
+        sent_at = self._context.runtime.seconds()
         lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
         fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
         self._request = Command("Lock", fields, True, self._feed)
@@ -102,7 +107,8 @@ class Place:
             return
         if answer.is_repeated:  # another node may have created the key
             await lease.end()
-        self._request, lease.id = None, 0
+        self._request = None
+        lease.id = 0
         await lease.begin()
         self.token = await self._create_key(value)
         lease.own_key = self.key, value
@@ -199,7 +205,8 @@ class Place:
 
         Returns 0 if the lease has ended.
         """
-        put, absent = put_op(self.key, value, self.lease.id), compare(self.key, "created", 0)
+        put = put_op(self.key, value, self.lease.id)
+        absent = compare(self.key, "created", 0)
         try:
             done = await self._calls.txn([absent], [put], [get_op(self.key)], repeatable=True)
         except Conflict:

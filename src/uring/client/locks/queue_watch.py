@@ -22,7 +22,8 @@ class FollowedQueue:
     """Yields the keys in the queue ``name``, initially and after each change."""
 
     def __init__(self, context: Context, name: str) -> None:
-        self._context, self._name = context, name
+        self._context = context
+        self._name = name
         self._changes = FollowedKeys(context, f"{name}/")
 
     async def __aenter__(self) -> Self:

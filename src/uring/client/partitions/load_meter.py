@@ -43,11 +43,14 @@ class LoadMeter:
 
     def sample(self, now: float) -> None:
         """Take a sample.  Call this every SAMPLE_SECONDS."""
-        seconds, samples = now - self._sampled_at, self._samples
+        seconds = now - self._sampled_at
+        samples = self._samples
         if seconds < SAMPLE_SECONDS / 2:
             return
         with self._lock:
-            rate, self._sum, self._sampled_at = self._sum / seconds, 0.0, now
+            rate = self._sum / seconds
+            self._sum = 0.0
+            self._sampled_at = now
         if not samples and self._inherited is not None:
             samples.extend([self._inherited] * INHERITED_SAMPLES)
         # The event loop may have been blocked for the time of several samples.

@@ -86,7 +86,8 @@ class Report:
         self._storing = None
 
     async def _store_regularly(self) -> None:
-        runtime, stored = self._runtime, self.put_op()
+        runtime = self._runtime
+        stored = self.put_op()
         # Workers that start together must not report together.
         period = REPORT_SAMPLES * SAMPLE_SECONDS
         phase = self._lease * _GOLDEN % 2**64 / 2**64 * period
@@ -120,5 +121,6 @@ def _has_changed(old: Mapping[int, float], new: Mapping[int, float]) -> bool:
     """Tell whether loads have changed noticeably."""
     if old.keys() != new.keys():
         return True
-    changes, total = [new[number] - old[number] for number in new], sum(old.values())
+    changes = [new[number] - old[number] for number in new]
+    total = sum(old.values())
     return sum(map(abs, changes)) > NOTICEABLE * total or abs(sum(changes)) > NOTICEABLE_SUM * total

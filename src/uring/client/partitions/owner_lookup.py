@@ -120,7 +120,8 @@ class OwnerMap:
     async def _follow(self) -> None:
         async with FollowedKeys(self._context, Keys(self.name).prefix + self._part) as changes:
             async for keys, changed in changes:
-                self._keys, count = keys, keys.get(Keys(self.name).count)
+                self._keys = keys
+                count = keys.get(Keys(self.name).count)
                 self.last_count = 0 if count is None else int(count.value)
                 for key in changed:
                     if key.startswith(Keys(self.name).owners):
@@ -133,7 +134,8 @@ class OwnerMap:
             del self._owners[place]
         if item is not None:
             place = msgspec.json.decode(item.value)["count"], int(key.rpartition("/")[2])
-            self._places[key], self._owners[place] = place, key
+            self._places[key] = place
+            self._owners[place] = key
 
     def _ended(self) -> None:
         """Fail the waiting calls; the next call begins another watch."""

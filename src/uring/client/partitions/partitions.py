@@ -95,7 +95,8 @@ class Partitions:
         return self._context.lease_calls(self._worker.ttl)
 
     def _shared_map(self, part: str) -> OwnerMap:
-        maps, key = self._context.state.shared(OwnerMap), (self.name, part)
+        maps = self._context.state.shared(OwnerMap)
+        key = (self.name, part)
         if key not in maps:
             maps[key] = OwnerMap(self._context, self.name, part)
         if not self._is_member:
@@ -284,7 +285,8 @@ class Partitions:
 
         Raises RuntimeError if this worker is not running, and UringError if the request fails.
         """
-        timeout, membership = check_timeout("timeout", timeout), self._running()
+        timeout = check_timeout("timeout", timeout)
+        membership = self._running()
         await membership.set_drained(True)
         await membership.until_drained(timeout)
         return membership.is_drained and membership.is_idle

@@ -77,7 +77,8 @@ class Membership:
     """The partitions that this worker got again before their former work had ended."""
 
     def __attrs_post_init__(self) -> None:
-        self._runtime, worker = self._context.runtime, self._worker
+        self._runtime = self._context.runtime
+        worker = self._worker
         self._changed = Condition(self._runtime)
         self._lease = HeldLease(
             self._calls,
@@ -175,7 +176,8 @@ class Membership:
 
     def _know_drained(self, is_drained: bool, revision: int) -> None:
         if revision >= self._drained_at:
-            self.is_drained, self._drained_at = is_drained, revision
+            self.is_drained = is_drained
+            self._drained_at = revision
             self._changed.notify()
 
     async def until_drained(self, timeout: float | None) -> None:
@@ -250,7 +252,8 @@ class Membership:
         text = self._worker.text(state, self._replaces)
         put = put_op(key, text, self._lease.id)
         done = await self._calls.txn(then=[put, *also], repeatable=True)
-        self._lease.own_key, before = (key, text), done.results[0]
+        self._lease.own_key = (key, text)
+        before = done.results[0]
         return done.revision if before is None else before.created
 
     def is_valid(self) -> bool:
@@ -428,7 +431,8 @@ class Membership:
                 del self._to_release[part.key]
 
     async def _release_all(self, parts: list[Partition]) -> None:
-        fences, ops = [part.fence for part in parts], [part.release_op() for part in parts]
+        fences = [part.fence for part in parts]
+        ops = [part.release_op() for part in parts]
         done = await self._calls.txn(fences, ops, repeatable=True)
         if not done.succeeded and len(parts) > 1:  # one of them already has another owner
             for fence, op in zip(fences, ops, strict=True):

@@ -83,7 +83,8 @@ class Storage:
     """
 
     def __init__(self, context: Context) -> None:
-        self._context, self._runtime = context, context.runtime
+        self._context = context
+        self._runtime = context.runtime
         self._waiting: dict[str, list[_Request]] = {}
         self._cached: dict[str, _Key] = {}
         self._leases: dict[int, tuple[int, float]] = {}
@@ -101,7 +102,8 @@ class Storage:
 
         Raises UringError if the request fails.
         """
-        request, is_first = _Request(update, self._runtime.future()), name not in self._waiting
+        request = _Request(update, self._runtime.future())
+        is_first = name not in self._waiting
         self._waiting.setdefault(name, []).append(request)
         if is_first:
             self._runtime.spawn(self._serve(name))
@@ -130,7 +132,8 @@ class Storage:
         is_read = False
         for calls in self._context.calls._tries(f"the rate limit {name!r}"):
             batch = [each for each in batch if not each.future.done()]  # the others were cancelled
-            key, now = self._cached.get(name, _Key()), self._now()
+            key = self._cached.get(name, _Key())
+            now = self._now()
             plans = _plan(key, [each.update for each in batch], now)
             done: _Plan | None = None
             if plans[0].state is not None:
@@ -155,7 +158,9 @@ class Storage:
         self, calls: KeyCalls, name: str, read: _Key, plans: list[_Plan], now: Now
     ) -> _Plan | None:
         """Return the plan that has applied, or None after a conflict."""
-        key, state, end = PREFIX + name, plans[0].state, read.version + len(plans)
+        key = PREFIX + name
+        state = plans[0].state
+        end = read.version + len(plans)
         assert state is not None
         lease = await self._lease(calls, state.at_version(end).idle_from - now.wall)
         conditions = [compare(key, "version", end, "<")]
@@ -169,7 +174,8 @@ class Storage:
             self._leases.clear()
             return None
         with parsing(done, "the result of a transaction"):
-            succeeded, found = done["succeeded"], _Key.parse(done["results"][0])
+            succeeded = done["succeeded"]
+            found = _Key.parse(done["results"][0])
         self._remember(name, _Key(value, found.version + 1) if succeeded else found)
         return plans[found.version - read.version] if succeeded else None
 
@@ -182,7 +188,8 @@ class Storage:
 
     async def _lease(self, calls: KeyCalls, seconds: float) -> int:
         """Return a lease that outlasts ``seconds``, and then deletes the idle key."""
-        needed, now = max(0.0, seconds) + IDLE_SECONDS, self._runtime.seconds()
+        needed = max(0.0, seconds) + IDLE_SECONDS
+        now = self._runtime.seconds()
         ttl = 2 ** math.ceil(math.log2(needed) + 1)
         if ttl > TTL_SECONDS_MAX:
             return 0
@@ -196,9 +203,11 @@ class Storage:
 
     async def _compare_clocks(self) -> None:
         """Read the cluster's time at first, and again while the own clock differs from it."""
-        last, now = self._compared_at, self._runtime.seconds()
+        last = self._compared_at
+        now = self._runtime.seconds()
         if last is None or (now > last + RECHECK_SECONDS and self._correction()):
-            self._origin, self._compared_at = await read_origin(self._context), now
+            self._origin = await read_origin(self._context)
+            self._compared_at = now
 
     def _correction(self) -> float:
         if self._origin is None:
@@ -217,7 +226,8 @@ def _plan(key: _Key, updates: Sequence[Update[Any]], now: Now) -> list[_Plan]:
 
     def plan(version: int) -> _Plan:
         before = stored.at_version(version)
-        state, results = before.as_of(now.wall), []
+        state = before.as_of(now.wall)
+        results = []
         for update in updates:
             state, result = update(state, now)
             results.append(result)

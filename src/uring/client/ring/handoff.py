@@ -131,7 +131,8 @@ class Sender(Int32StringReceiver):
 
 def factory(protocol: Callable[[], Int32StringReceiver]) -> Factory:
     found: Any = Factory()
-    found.protocol, found.noisy = protocol, False
+    found.protocol = protocol
+    found.noisy = False
     return found
 
 

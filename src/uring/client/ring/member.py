@@ -97,7 +97,8 @@ class RingMember:
         if owns_client:
             text = "pass a Client to RingMember, instead of a reactor and endpoints"
             warnings.warn(text, DeprecationWarning, stacklevel=2)
-            args, options = _with_client(*args, **options), {}
+            args = _with_client(*args, **options)
+            options = {}
         self.__attrs_init__(*args, **options)  # type: ignore[attr-defined]
         self._owns_client = owns_client
         self._seconds = monotonic_clock(self._client.reactor)
@@ -138,7 +139,8 @@ class RingMember:
 
         Raises RuntimeError if the member owns vnodes but cannot open any of them.
         """
-        self._running, self._lease = True, 0
+        self._running = True
+        self._lease = 0
         endpoint = TCP4ServerEndpoint(self._client.reactor, self.port, interface=self.host)
         self._port = await endpoint.listen(factory(lambda: Receiver(self.vnodes)))
         self.port = self._port.getHost().port
@@ -324,7 +326,8 @@ class RingMember:
                     self._changed = True
                     _log.info("the ring could not be read: {error}", error=error)
             for handoff in self._pending:
-                vnode, has_target = handoff["vnode"], bool(handoff["address"])
+                vnode = handoff["vnode"]
+                has_target = bool(handoff["address"])
                 if len(self._sending) >= self.parallel:
                     break
                 if has_target and vnode not in self._sending and vnode in self._owned:
@@ -334,7 +337,8 @@ class RingMember:
 
     async def _hand_over(self, handoff: dict[str, Any]) -> None:
         """Try to hand over a vnode, and serve it again if that failed."""
-        vnode, lease = handoff["vnode"], self._lease
+        vnode = handoff["vnode"]
+        lease = self._lease
         is_open = False  # whether a request to finish may still take effect
         is_finished = False  # whether it may have taken effect
         try:

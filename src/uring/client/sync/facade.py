@@ -98,7 +98,9 @@ class Facade:
         An exception of a signal handler must not leave a lock taken, whose lease would be renewed
         for ever.
         """
-        name, work, has_succeeded = method.__name__, None, False
+        name = method.__name__
+        work = None
+        has_succeeded = False
         undo = self._undo if name in _ACQUIRING and not self._can_fork else None
         try:
             if self._is_inherited(name):
@@ -134,7 +136,8 @@ class Facade:
     def _iterate(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Iterator[Any]:
         """Iterate over an asynchronous generator."""
         self._is_inherited(method.__name__)
-        items, loop = method(*args, **options), process_loop()
+        items = method(*args, **options)
+        loop = process_loop()
         try:
             while loop is process_loop():
                 try:

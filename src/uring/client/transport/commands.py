@@ -47,7 +47,10 @@ class Command:
         feed: Feed | None = None,
         encode: Encode = encode,
     ) -> None:
-        self.name, self.fields, self.repeatable, self.feed = name, fields, repeatable, feed
+        self.name = name
+        self.fields = fields
+        self.repeatable = repeatable
+        self.feed = feed
         self.text = encode(fields)  # at once, so that a wrong argument needs no connection
         self.is_read = name in _READS
         self.accepts = _ACCEPTS.get(name, 0)
@@ -77,12 +80,15 @@ class Command:
         headers = headers_from(fields)
         method, target, body = _route(self.name, fields)
         if isinstance(body, dict):
-            body, headers = encode(body), headers | JSON
+            body = encode(body)
+            headers = headers | JSON
         return Request(method, target, body, headers, self.repeatable)
 
     def from_http(self, answer: Answer) -> Answer:
         """Convert a REST response's ``data`` to the form that a WebSocket reply would have."""
-        name, code, data = self.name, answer.code, answer.data
+        name = self.name
+        code = answer.code
+        data = answer.data
         if (name in ("Get", "Delete") and code == 200) or (name == "Cas" and code == 409):
             answer.data = field(data, "value")
         elif name == "Put" and code in (200, 201):

@@ -84,7 +84,8 @@ class Transport(ABC):
     def __init__(
         self, runtime: Runtime, endpoints: Sequence[str], limits: Limits, token: str | None
     ) -> None:
-        self._runtime, self.seconds = runtime, runtime.seconds
+        self._runtime = runtime
+        self.seconds = runtime.seconds
         self.on_wait: Callable[[], None] | None = None
         """Called once when no node is available, before the client tries them all again."""
         self.endpoints = list(dict.fromkeys(map(addresses.endpoint, endpoints)))
@@ -96,7 +97,8 @@ class Transport(ABC):
         self.outage: tuple[float, UringError] | None = None
         """The time and error of the last round in which all nodes failed; cleared on success."""
         self.has_reached_cluster = False
-        self._key_prefix, self._keys = "", 0
+        self._key_prefix = ""
+        self._keys = 0
         self._stamp: int | None = None
         self._stamp_until = float("-inf")
 
@@ -232,8 +234,10 @@ class Transport(ABC):
         Raises UringError if no node serves the request in time.
         """
         limits = limits or self.limits
-        began, left = self.seconds(), limits.timeout
-        pause, is_in_doubt = PAUSE_SECONDS, False
+        began = self.seconds()
+        left = limits.timeout
+        pause = PAUSE_SECONDS
+        is_in_doubt = False
         failures: dict[str, UringError] = {}
         while True:
             for _ in self.endpoints:
@@ -244,7 +248,8 @@ class Transport(ABC):
                         _raise_final(refusals, is_in_doubt)
                         failures |= refusals
                         break
-                endpoint, moves = self.endpoint, self.moves
+                endpoint = self.endpoint
+                moves = self.moves
                 limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
                 answer, error = await self._attempt(request, endpoint, limit)
                 if error is None or not _may_try_elsewhere(request, error):

@@ -38,8 +38,11 @@ class Liveness:
     ) -> None:
         self.is_silent = False
         """Whether a pong is overdue, in which case the client should switch connections."""
-        self._runtime, self._seconds = runtime, runtime.seconds
-        self._ping, self._patience, self._on_change = ping, patience, on_change
+        self._runtime = runtime
+        self._seconds = runtime.seconds
+        self._ping = ping
+        self._patience = patience
+        self._on_change = on_change
         self._since = 0.0
         self._is_asked = False
         """Whether something was sent after the last byte.  Its caller may have given up."""
@@ -56,7 +59,8 @@ class Liveness:
     def asked(self) -> None:
         """Record that a message was sent, so that the node is now expected to respond."""
         if not self._is_asked:
-            self._is_asked, self._since = True, self._seconds()
+            self._is_asked = True
+            self._since = self._seconds()
             if self._timeouts is not None:
                 if self._timer is None:
                     self._wait_for_pong()
@@ -64,7 +68,9 @@ class Liveness:
                 self._check_after(LATE_SECONDS)
 
     def heard(self) -> None:
-        self._is_asked, self._since, self._timeouts = False, self._seconds(), None
+        self._is_asked = False
+        self._since = self._seconds()
+        self._timeouts = None
         if self.is_silent:
             self.is_silent = False
             self._on_change()
@@ -73,7 +79,9 @@ class Liveness:
         """Stop checking the connection until the next call to :meth:`asked`."""
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_at, self._is_asked = None, math.inf, False
+        self._timer = None
+        self._timer_at = math.inf
+        self._is_asked = False
 
     def _check_after(self, seconds: float) -> None:
         if self._timer is not None:
@@ -88,7 +96,8 @@ class Liveness:
         self._timer = StepTimer(self._runtime, seconds, STEP_SECONDS, self._check)
 
     def _check(self) -> None:
-        self._timer, self._timer_at = None, math.inf
+        self._timer = None
+        self._timer_at = math.inf
         if self._timeouts is None:
             self._ping_if_due()
             return

@@ -31,7 +31,8 @@ class Multiplexer(ABC):
     def __init__(self, runtime: Runtime, endpoint: str, on_close: Callable[[Any], None]) -> None:
         self.endpoint = endpoint
         self.closes_when_idle = False
-        self._runtime, self._on_close = runtime, on_close
+        self._runtime = runtime
+        self._on_close = on_close
         self._rid = 0
         self._calls: dict[int, tuple[Future[Any], float, Command]] = {}
         """The future of each call's reply or of the reason for none, its deadline and command."""
@@ -51,12 +52,14 @@ class Multiplexer(ABC):
 
     async def call(self, command: Command, fields: Any, limit: float) -> Answer:
         self._rid = rid = self._rid + 1
-        reply, deadline = self._runtime.future(), self._runtime.seconds() + limit
+        reply = self._runtime.future()
+        deadline = self._runtime.seconds() + limit
         if deadline < self._timer_at:
             self._set_timer(deadline)
         if command.feed is not None:
             self._attach(rid, command.feed)
-        command.was_sent, is_alone = True, not self._calls
+        command.was_sent = True
+        is_alone = not self._calls
         self._calls[rid] = reply, deadline, command
         code = 0
         try:
@@ -132,13 +135,15 @@ class Multiplexer(ABC):
     def _set_timer(self, deadline: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_at = None, deadline
+        self._timer = None
+        self._timer_at = deadline
         if deadline != float("inf"):
             wait = max(0.0, deadline - self._runtime.seconds())
             self._timer = self._runtime.call_later(wait, self._expire)
 
     def _expire(self, is_repeated: bool = False) -> None:
-        now, calls = self._runtime.seconds(), list(self._calls.values())
+        now = self._runtime.seconds()
+        calls = list(self._calls.values())
         if now > self._timer_at + READ_SECONDS and not is_repeated:  # this process was paused
             self._timer = self._runtime.call_later(READ_SECONDS, partial(self._expire, True))
             return
@@ -152,7 +157,8 @@ class Multiplexer(ABC):
             message = self._decode(sent)
             is_reply = "code" in message
             rid = (message if is_reply else next(iter(message.values()))).get("rid")
-            call, feed = self._calls.get(rid) if is_reply else None, self._feeds.get(rid)
+            call = self._calls.get(rid) if is_reply else None
+            feed = self._feeds.get(rid)
         except (ValueError, TypeError, AttributeError, StopIteration):
             self.socket.abort("it does not respond like a uring node")
             return

@@ -26,7 +26,8 @@ class Node:
     def __init__(
         self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[Node], None]
     ) -> None:
-        self.endpoint, self.route = endpoint, route
+        self.endpoint = endpoint
+        self.route = route
         self.on_change = partial(on_change, self)
         self.rest = RestConnections(runtime, endpoint, route, self.on_change)
         self.connection: Connection | None = None
@@ -89,7 +90,9 @@ class Finder:
         """All connections that are still open."""
         self._opening: set[Connection] = set()
         self.fallbacks: dict[str, Fallback] = {}
-        self._runtime, self._network, self._on_change = runtime, network, on_change
+        self._runtime = runtime
+        self._network = network
+        self._on_change = on_change
         self._headers = {**authorization, "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}
 
     def needs_rest(self, endpoint: str) -> bool:

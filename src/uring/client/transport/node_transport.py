@@ -52,7 +52,8 @@ class NodeTransport(Transport):
         http: Http | None = None,
     ) -> None:
         super().__init__(runtime, endpoints, limits, token)
-        self._network, self._http = network, http
+        self._network = network
+        self._http = http
         self._finder = Finder(runtime, network, self._authorization, self._liveness_changed)
         self._node: Node | None = None
         self._searches: dict[bool, _Search] = {}
@@ -227,7 +228,8 @@ class NodeTransport(Transport):
         search = self._searches.get(needs_websocket)
         if search is not None and not search.task.is_done:
             return search
-        endpoints, seconds = self.in_order(), self.attempt_seconds
+        endpoints = self.in_order()
+        seconds = self.attempt_seconds
         is_replacement = self._node is not None and self._node.is_silent
         if is_replacement:
             endpoints.append(endpoints.pop(0))

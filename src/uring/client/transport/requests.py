@@ -35,7 +35,11 @@ class Answer(Status):
     def __init__(
         self, rid: int | None, code: int, data: Any, error: Any = None, etag: str = ""
     ) -> None:
-        self.rid, self.code, self.data, self.error, self.etag = rid, code, data, error, etag
+        self.rid = rid
+        self.code = code
+        self.data = data
+        self.error = error
+        self.etag = etag
         self.is_repeated = False
         """Whether an earlier attempt, whose response was lost, may have taken effect."""
 
@@ -111,7 +115,8 @@ class Feed:
     def __init__(
         self, on_message: Callable[[dict[str, Any]], None], on_end: Callable[[], None]
     ) -> None:
-        self.on_message, self._on_end = on_message, on_end
+        self.on_message = on_message
+        self._on_end = on_end
         self.can_move = True
         """Whether the feed can resume on another node without losing messages."""
         self._stop: Callable[[], object] | None = None

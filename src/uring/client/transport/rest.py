@@ -50,7 +50,9 @@ class RestConnections:
     ) -> None:
         self.liveness = Liveness(runtime, self._ping, self._patience, on_change)
         self.closes_when_idle = False
-        self._runtime, self._endpoint, self._route = runtime, endpoint, route
+        self._runtime = runtime
+        self._endpoint = endpoint
+        self._route = route
         self._http: HttpClient | None = None
         self._requests: dict[Task[Answer], Request] = {}
         self._streams = 0

@@ -61,7 +61,9 @@ class Operation(Command):
 
     def __init__(self, name: str, fields: Any, stale: bool = False, accepts: int = 0) -> None:
         super().__init__(name, fields)
-        self.is_read, self.is_stale, self.accepts = ROUTES[name].startswith("GET"), stale, accepts
+        self.is_read = ROUTES[name].startswith("GET")
+        self.is_stale = stale
+        self.accepts = accepts
 
     def for_http(self) -> Request:
         method, route = ROUTES[self.name].split()

@@ -21,7 +21,8 @@ class TreqClient:
     """Adapts a treq client to the :class:`uring.utils.runtime.network.Http` interface."""
 
     def __init__(self, reactor: Any, http: Any) -> None:
-        self._reactor, self._http = reactor, http
+        self._reactor = reactor
+        self._http = http
 
     def close_idle(self) -> None:
         """Do nothing: the connections belong to the caller."""

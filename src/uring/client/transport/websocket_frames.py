@@ -31,7 +31,12 @@ FRAGMENT_BYTES = 1 << 14
 CLOSE_SECONDS = 1.0
 """How long to wait for a graceful close before aborting the connection."""
 
-_CONTINUATION, _TEXT, _BINARY, _CLOSE, _PING, _PONG = 0, 1, 2, 8, 9, 10
+_CONTINUATION = 0
+_TEXT = 1
+_BINARY = 2
+_CLOSE = 8
+_PING = 9
+_PONG = 10
 _FINAL = _MASKED = 0x80
 _NORMAL_CLOSURE = (1000).to_bytes(2)
 _GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
@@ -54,7 +59,8 @@ class NoWebSocket(Unavailable):
 
 def frame(payload: bytes, opcode: int = _TEXT, final: int = _FINAL) -> bytes:
     """Encode ``payload`` as a single masked WebSocket frame."""
-    size, mask = len(payload), os.urandom(4)
+    size = len(payload)
+    mask = os.urandom(4)
     if size < 126:
         head = _HEAD8.pack(final | opcode, _MASKED | size, mask)
     elif size < 1 << 16:
@@ -92,7 +98,8 @@ class WebSocket:
         on_text: Callable[[bytes], None],
         on_close: Callable[[str], None],
     ) -> None:
-        self.on_text, self.on_close = on_text, on_close
+        self.on_text = on_text
+        self.on_close = on_close
         self.on_data: Callable[[], None] = lambda: None
         """Called whenever any bytes arrive."""
         self.pings_within_messages = False
@@ -161,7 +168,8 @@ class WebSocket:
 
     def abort(self, reason: str = "it was dropped") -> None:
         if self.is_connected:
-            self.is_open, self._reason = False, self._reason or reason
+            self.is_open = False
+            self._reason = self._reason or reason
             self.stream.abort()
 
     async def until_closed(self) -> None:
@@ -190,7 +198,9 @@ class WebSocket:
         proof = b64encode(sha1(key + _GUID, usedforsecurity=False).digest()).decode()
         if status == 101 and headers.get("sec-websocket-accept") == proof and self.is_connected:
             self.subprotocol = headers.get("sec-websocket-protocol", "")
-            self.is_open, self._in_handshake, self._buffer = True, False, bytearray(rest)
+            self.is_open = True
+            self._in_handshake = False
+            self._buffer = bytearray(rest)
             return
         if tls_failure := standard_tls_failure(endpoint, self._error):
             raise tls_failure
@@ -211,17 +221,23 @@ class WebSocket:
                 self._changed.notify()
             if self._in_handshake or len(self._buffer) < self._missing:
                 return
-            data, self._buffer = bytes(self._buffer), bytearray()
-        position, end, self._missing = 0, len(data), 0
+            data = bytes(self._buffer)
+            self._buffer = bytearray()
+        position = 0
+        end = len(data)
+        self._missing = 0
         while end - position >= 2 and self.is_open:
-            kind, size, start = data[position], data[position + 1], position + 2
+            kind = data[position]
+            size = data[position + 1]
+            start = position + 2
             if size >= 126:
                 width = 2 if size == 126 else 8
                 length = int.from_bytes(data[start : start + width])
                 if size > 127 or length > MESSAGE_BYTES_MAX:
                     self.abort("the server sent an invalid frame")
                     return
-                size, start = length, start + width
+                size = length
+                start += width
             if start + size > end:
                 self._missing = start + size - position if start <= end else 0
                 break
@@ -247,7 +263,8 @@ class WebSocket:
             if len(self._fragments) > MESSAGE_BYTES_MAX:
                 self.abort("the server sent a message that is too large")
             elif kind & _FINAL:
-                message, self._fragments = bytes(self._fragments), bytearray()
+                message = bytes(self._fragments)
+                self._fragments = bytearray()
                 self.on_text(message)
         elif opcode != _PONG:
             self.abort("the server sent an invalid frame")

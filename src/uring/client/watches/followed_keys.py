@@ -71,9 +71,11 @@ class FollowedKeys:
                 self._caught_up_in = max(self._caught_up_in, subscription)
 
     async def _catch_up(self) -> None:
-        calls, prefix = self._context.calls, self.watch.prefix
+        calls = self._context.calls
+        prefix = self.watch.prefix
         page = await calls.page(prefix, None, 1000)
-        revision, present = page.revision, _revisions(page.items)
+        revision = page.revision
+        present = _revisions(page.items)
         while page.cursor:
             page = await calls.page(prefix, page.cursor, 1000)
             present |= _revisions(page.items)
@@ -105,14 +107,20 @@ class FollowedKeys:
                 self._transaction.append(news)
                 if self.watch.next == news.revision:  # more changes of this revision follow
                     continue
-                changes, self._transaction, self.revision = self._transaction, [], news.revision
+                changes = self._transaction
+                self._transaction = []
+                self.revision = news.revision
                 return self._keys, [_apply(self._keys, each) for each in changes]
             if news.begins:
-                self._snapshot, self._transaction, self.is_filled = {}, [], False
+                self._snapshot = {}
+                self._transaction = []
+                self.is_filled = False
             self._snapshot |= {item.key: item for item in news.keys}
             if news.ends:
                 changed = dict.fromkeys((*self._keys, *self._snapshot))  # a set has no fixed order
-                self._keys, self.revision, self.is_filled = self._snapshot, news.revision, True
+                self._keys = self._snapshot
+                self.revision = news.revision
+                self.is_filled = True
                 self._caught_up_in = self.watch._subscriptions
                 return self._keys, changed
 

@@ -51,7 +51,8 @@ async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> 
 
 def _open_event_stream(context: Context, fields: dict[str, Any], feed: Feed) -> None:
     """Server-sent events pass a proxy that has no WebSockets."""
-    unread, is_open = bytearray(), True
+    unread = bytearray()
+    is_open = True
     target = "/watch" + query(**{name: "true" if it is True else it for name, it in fields.items()})
 
     def received(data: bytes) -> None:

@@ -25,7 +25,8 @@ PROGRESS_SECONDS = 5
 """How often a node reports its revision while nothing changes."""
 ETCD_SILENCE_SECONDS = 3 * PROGRESS_SECONDS
 """How long a watch on etcd may be silent before it counts as disconnected."""
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 1.0
+PAUSE_SECONDS = 0.05
+PAUSE_SECONDS_MAX = 1.0
 REJECTED_SECONDS = 5.0
 """How long a watch retries after Unauthorized or InternalError before raising the error.
 
@@ -228,10 +229,14 @@ class Watch(Subscription[News]):
                 self._state_changed.notify()
 
     async def _subscribe_again_and_again(self) -> None:
-        runtime, transport = self._context.runtime, self._context.transport
-        pause, rejected_for = PAUSE_SECONDS, 0.0
+        runtime = self._context.runtime
+        transport = self._context.transport
+        pause = PAUSE_SECONDS
+        rejected_for = 0.0
         while self._end is None:
-            self._subscribed, self._rejection, moves = False, None, transport.moves
+            self._subscribed = False
+            self._rejection = None
+            moves = transport.moves
             resumed_at = self._next
             try:
                 await self._subscribe()
@@ -244,14 +249,16 @@ class Watch(Subscription[News]):
                 continue
             transport.move_on_after(moves)
             if self._next != resumed_at:
-                pause, rejected_for = PAUSE_SECONDS, 0.0
+                pause = PAUSE_SECONDS
+                rejected_for = 0.0
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
             if self._rejection is not None:
                 if rejected_for >= REJECTED_SECONDS:
                     raise self._rejection
                 rejected_for += pause
             elif self._subscribed:
-                pause, rejected_for = PAUSE_SECONDS, 0.0
+                pause = PAUSE_SECONDS
+                rejected_for = 0.0
             await runtime.sleep(pause)
 
     async def _subscribe(self) -> None:
@@ -287,7 +294,9 @@ class Watch(Subscription[News]):
             case {"Progress": {"revision": revision}}:
                 if self.channel != "uring":
                     if revision >= (self._next or 0):  # otherwise, the node is behind
-                        self._next, self._received_of_next, self._repeated = revision + 1, 0, 0
+                        self._next = revision + 1
+                        self._received_of_next = 0
+                        self._repeated = 0
                     self._advance()
             case {"Subscribed": body}:
                 self._subscribed = True
@@ -325,10 +334,13 @@ class Watch(Subscription[News]):
 
     def _add_piece(self, body: dict[str, Any]) -> None:
         piece = Snapshot(body["revision"], tuple(body["items"]), self._begins, body["last"])
-        self._begins, self._feed.can_move = False, piece.ends
+        self._begins = False
+        self._feed.can_move = piece.ends
         if piece.ends:
             self._snapshot = False
-            self._next, self._received_of_next, self._repeated = piece.revision + 1, 0, 0
+            self._next = piece.revision + 1
+            self._received_of_next = 0
+            self._repeated = 0
         self._put(piece)
 
     def _refused(self, error: UringError, is_final: bool) -> None:

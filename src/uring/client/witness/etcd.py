@@ -18,7 +18,11 @@ if TYPE_CHECKING:
     Connect = Callable[[], socket.socket]
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-_DATA, _HEADERS, _RST_STREAM, _SETTINGS, _GOAWAY = 0, 1, 3, 4, 7
+_DATA = 0
+_HEADERS = 1
+_RST_STREAM = 3
+_SETTINGS = 4
+_GOAWAY = 7
 _END_STREAM = _ACK = 1
 _END_HEADERS = 4
 _HEADER, _TERM, _TOKEN, _TTL, _GRANTED_TTL = 1, 4, 2, 3, 4
@@ -117,7 +121,9 @@ def _call(
     data = b""
     with connection.makefile("rb") as frames:
         while len(head := frames.read(9)) == 9 and head[0] == 0:
-            payload, kind, flags = frames.read(int.from_bytes(head[:3])), head[3], head[4]
+            payload = frames.read(int.from_bytes(head[:3]))
+            kind = head[3]
+            flags = head[4]
             data += payload if kind == _DATA else b""
             if len(data) >= 5 + int.from_bytes(data[1:5]):
                 return _fields(data[5:])

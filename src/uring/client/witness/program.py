@@ -200,7 +200,9 @@ class LeaseWatcher(Thread):
 
     def _next_check(self) -> float:
         """Return the seconds until :meth:`_check` has something to do."""
-        now, valid_until, kill_at = seconds(), self._valid_until(), self._kill_at()
+        now = seconds()
+        valid_until = self._valid_until()
+        kill_at = self._kill_at()
         times = [float("inf")]
         if valid_until:
             times.append(max(valid_until - _LATE * self.ttl, now + self.ttl / 12))
@@ -211,7 +213,9 @@ class LeaseWatcher(Thread):
         return min(times) - now
 
     def _check(self) -> None:
-        now, valid_until, kill_at = seconds(), self._valid_until(), self._kill_at()
+        now = seconds()
+        valid_until = self._valid_until()
+        kill_at = self._kill_at()
         if kill_at and now >= kill_at:
             with suppress(ProcessLookupError):
                 signal_pidfd(self._process, signal.SIGKILL)
@@ -266,7 +270,9 @@ class LeaseWatcher(Thread):
         late.  Threads send it, because the lookup of a name has no time-out.
         """
         answers: SimpleQueue[tuple[str, int]] = SimpleQueue()
-        endpoints, deadline, is_over = self.endpoints, seconds() + limit, Event()
+        endpoints = self.endpoints
+        deadline = seconds() + limit
+        is_over = Event()
         threads = dict.fromkeys(endpoints, Thread())
         try:
             for endpoint in cycle(endpoints):
@@ -310,7 +316,8 @@ class LeaseWatcher(Thread):
 
     def _request(self, method: str, endpoint: str, address: Any) -> int:
         """Send the request to one result of ``getaddrinfo``.  Return the status, or 0."""
-        name, connect = endpoint.removeprefix(_SECURE), partial(self._connect, endpoint, address)
+        name = endpoint.removeprefix(_SECURE)
+        connect = partial(self._connect, endpoint, address)
         request = (
             f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {name}\r\n{self._headers}"
             "Content-Length: 0\r\nConnection: close\r\n\r\n"

@@ -38,7 +38,8 @@ class Permission:
     ranges: tuple[tuple[bytes, bytes], ...] = ()
 
 
-READ, ADMIN = Permission("read"), Permission("admin")
+READ = Permission("read")
+ADMIN = Permission("admin")
 
 
 def needed(request: Command | Query) -> Permission:

@@ -246,7 +246,8 @@ class Access:
     @is_current.setter
     def is_current(self, is_current: bool) -> None:
         self._is_current = is_current
-        waiting, self._waiting = self._waiting[:RETRIES_MAX], self._waiting[RETRIES_MAX:]
+        waiting = self._waiting[:RETRIES_MAX]
+        self._waiting = self._waiting[RETRIES_MAX:]
         for each in waiting:
             each.callback(None)
 
@@ -275,14 +276,17 @@ class Access:
         revision = auth_revision(state)
         if revision == self.revision:
             return
-        self.revision, record = revision, state.get(AUTH)
+        self.revision = revision
+        record = state.get(AUTH)
         tokens: tuple[Token, ...] | None
         try:
             tokens = () if record is None else decode(KeyValue(AUTH, record).value)
             self.is_damaged = False
         except Conflict:
-            tokens, self.is_damaged = _last_valid(record, before), True
-        self._tokens, self.is_locked = {each.id: each for each in tokens or ()}, tokens is None
+            tokens = _last_valid(record, before)
+            self.is_damaged = True
+        self._tokens = {each.id: each for each in tokens or ()}
+        self.is_locked = tokens is None
         self._certificates = {each.name: each for each in tokens or () if each.is_certificate}
         for call in self.on_change:
             call()
@@ -290,7 +294,8 @@ class Access:
     def presume(self, token: Token) -> None:
         """Require ``token`` as long as the cluster has never stored a token."""
         if not self.revision:
-            self.presumed, self._tokens = (token,), {token.id: token}
+            self.presumed = (token,)
+            self._tokens = {token.id: token}
 
     def repair(self) -> Txn:
         """Return the transaction that replaces a damaged value by the tokens that are valid."""

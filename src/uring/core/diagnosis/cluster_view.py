@@ -365,7 +365,8 @@ class ClusterView:
                     result is not cluster.results[0] and node_id not in members
                 ):
                     continue
-                address, instance = str(entry.get("address", "")), str(entry.get("instance", ""))
+                address = str(entry.get("address", ""))
+                instance = str(entry.get("instance", ""))
                 new = MemberView(node_id, address, bool(entry.get("voter")), instance)
                 member = members.setdefault(node_id, new)
                 if result.id != node_id:

@@ -89,7 +89,8 @@ def diagnose_from_node(
 
 def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
     """Return the finding of a removed node, whose view of the other members is old."""
-    node_id, members = status["id"], ",".join(scheme + each for each in status["ask"])
+    node_id = status["id"]
+    members = ",".join(scheme + each for each in status["ask"])
     purpose = "only if it should rejoin; otherwise stop it"
     return Finding(
         Kind.NOT_A_MEMBER,
@@ -138,7 +139,8 @@ def _reports_certificates(view: ClusterView, result: ProbeResult) -> bool:
 def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
     """Report an address that does not answer, unless it belongs to a member that is down."""
     where = plain(result.address)
-    process, member = view.process(where), view.member_at(result)
+    process = view.process(where)
+    member = view.member_at(result)
     if process is not None and process.pid and not process.is_node:
         yield port_taken(where, process, result.detail)
     elif member is None or member.is_alive:
@@ -238,7 +240,8 @@ def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
             found[f"node {result.id} ({result.own.get('address', '?')})"] = result.clock
     members = [member for cluster in view.clusters for member in cluster.members.values()]
     for member, report in [(each, report) for each in members for report in each.reports]:
-        wall, observer = float(report.entry.get("wall_time") or 0.0), report.by.clock
+        wall = float(report.entry.get("wall_time") or 0.0)
+        observer = report.by.clock
         if member.name not in found and wall and observer is not None and report.is_fresh:
             apart = wall + report.age - float(report.by.own.get("wall_time") or 0.0)
             found[member.name] = observer[0] + apart, observer[1] + 1.0

@@ -54,13 +54,15 @@ def check_speed(cluster: Cluster, member: MemberView) -> Finding | None:
 
 def _slowness(member: MemberView) -> list[str]:
     """Return the evidence that the disk of a member is slow."""
-    entry, answer = member.latest, member.answer
+    entry = member.latest
+    answer = member.answer
     evidence = []
     writes_ms = answer.writes_ms if answer is not None else ()
     if writes_ms and median(writes_ms) >= SLOW_MS:
         shown = ", ".join(f"{each:.0f}" for each in writes_ms)
         evidence.append(f"small synced writes take {shown} ms")
-    mean, count = float(entry.get("log_write_mean_ms", 0)), int(entry.get("log_writes", 0))
+    mean = float(entry.get("log_write_mean_ms", 0))
+    count = int(entry.get("log_writes", 0))
     if mean >= (SLOW_MEAN_MS if writes_ms else SLOW_MS):
         evidence.append(f"its last {count} log writes took {mean:.0f} ms on average")
     if "disk" in (entry.get("fault_codes") or ()):
@@ -73,7 +75,8 @@ def _slowness(member: MemberView) -> list[str]:
 def _space(member: MemberView) -> tuple[int, int, int]:
     """Return free, total, and reserved bytes of the member's disk; negative if unknown."""
     entry = member.latest
-    free, total = int(entry.get("disk_free", -1)), int(entry.get("disk_total", -1))
+    free = int(entry.get("disk_free", -1))
+    total = int(entry.get("disk_total", -1))
     return free, total, int(entry.get("disk_reserve", 0))
 
 

@@ -129,7 +129,8 @@ def start_again(entry: Mapping[str, Any]) -> str:
     The command does nothing where the data is not: on another machine, outside of the node's
     container, or while the disk is not mounted.
     """
-    data_dir, command = str(entry.get("data_dir", "")), str(entry.get("command", ""))
+    data_dir = str(entry.get("data_dir", ""))
+    command = str(entry.get("command", ""))
     if not (data_dir and command):
         return "start the node as it was started before, with the same --id and --data-dir"
     return f"ls {shlex.quote(data_dir)}/journal && {command}  # on {entry.get('host')}"

@@ -62,7 +62,9 @@ def _overdue_schedule(found: Mapping[str, Any]) -> Finding:
 
 
 def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
-    subject, name, last = f"schedule {found['name']!r}", shlex.quote(found["name"]), found["last"]
+    subject = f"schedule {found['name']!r}"
+    name = shlex.quote(found["name"])
+    last = found["last"]
     look = f"uring schedules show {name}"
     if found.get("crashing"):
         yield Finding(

@@ -30,7 +30,8 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
     """Return why the cluster cannot serve requests; ``wiped`` are members without their data."""
     if not cluster.voters or cluster.serves:
         return None
-    voters, connected = cluster.voters, cluster.connected_voters()
+    voters = cluster.voters
+    connected = cluster.connected_voters()
     errors = sorted({result.read_error for result in cluster.results if result.read_error})
     if cluster.has_quorum:
         return Finding(
@@ -100,9 +101,11 @@ def _down(cluster: Cluster, member: MemberView) -> Finding | None:
         f"the others last heard from it {member.age:.0f} s ago" if member.age < NEVER else "",
         _positions(cluster, member) if behind else "",
     ]
-    kind, text = Kind.MEMBER_DOWN, "it does not run" if member.is_gone else "it does not answer"
+    kind = Kind.MEMBER_DOWN
+    text = "it does not run" if member.is_gone else "it does not answer"
     if behind and not member.is_gone:
-        kind, text = Kind.LAGGING, f"it is {behind} entries behind, and does not answer"
+        kind = Kind.LAGGING
+        text = f"it is {behind} entries behind, and does not answer"
     elif member.is_voter and not cluster.has_quorum:
         return None  # this is part of "no quorum"
     return Finding(kind, member.name, text, evidence, [bring_back(cluster, member)])
@@ -131,10 +134,8 @@ def _isolated(cluster: Cluster, member: MemberView) -> Finding | None:
     """Report members that will be behind after the next write."""
     if not cluster.has_quorum or not _is_isolated(cluster, member):
         return None
-    text, advice = (
-        "it is running, but the others cannot reach it",
-        check_connection(cluster, member),
-    )
+    text = "it is running, but the others cannot reach it"
+    advice = check_connection(cluster, member)
     return Finding(Kind.MEMBER_DOWN, member.name, text, _peer_problems(member), [advice])
 
 

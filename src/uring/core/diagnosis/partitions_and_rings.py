@@ -44,10 +44,12 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
 
 
 def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
-    name, awaited = found["name"], found["waits_for"]
+    name = found["name"]
+    awaited = found["waits_for"]
     aside = [[each["partition"]] * 2 for each in found.get("set_aside", ())]
     withheld = _numbers([*found.get("paused", ()), *aside])  # these have findings of their own
-    count, (subject, look) = len(_numbers(found["unserved"]) - withheld), _subject(name)
+    count = len(_numbers(found["unserved"]) - withheld)
+    (subject, look) = _subject(name)
     if count:
         if awaited:
             reason = f"they wait for {', '.join(awaited)} to start again"
@@ -60,7 +62,8 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
             reason = "all workers are drained"
             advice = f"start a worker, or: uring partitions undrain {shlex.quote(name)} WORKER"
         elif found["workers"]:
-            reason, advice = "their owners have just exited", "check again: they are being assigned"
+            reason = "their owners have just exited"
+            advice = "check again: they are being assigned"
         else:
             reason = "no worker is running"
             call = f"partitions({name!r})"
@@ -110,7 +113,8 @@ def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def _check_crashes(found: Mapping[str, Any]) -> Iterator[Finding]:
-    (subject, look), name = _subject(found["name"]), shlex.quote(found["name"])
+    (subject, look) = _subject(found["name"])
+    name = shlex.quote(found["name"])
     if aside := found["set_aside"][:SHOWN_MAX]:
         numbers = [str(each["partition"]) for each in aside]
         text = f"partition {numbers[0]} is set aside: its work crashes every worker"
@@ -144,7 +148,8 @@ def _check_crashes(found: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def _check_steering(found: Mapping[str, Any]) -> Iterator[Finding]:
-    (subject, look), name = _subject(found["name"]), shlex.quote(found["name"])
+    (subject, look) = _subject(found["name"])
+    name = shlex.quote(found["name"])
     if paused := found["paused"]:
         yield Finding(
             Kind.PAUSED,
@@ -174,7 +179,8 @@ def _check_steering(found: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _check_load(found: Mapping[str, Any]) -> Iterator[Finding]:
     if heavy := sorted(found["too_heavy"], key=lambda each: -each["load"]):
-        name, count = shlex.quote(found["name"]), found["count"]
+        name = shlex.quote(found["name"])
+        count = found["count"]
         factor = min(ceil(2 * heavy[0]["fullness"]), COUNT_MAX // count)
         resize = f"uring partitions resize {name} {count * factor}  # divides each partition"
         yield Finding(

@@ -127,7 +127,8 @@ class RefusedNodes:
             self._wiped(cluster, member, why, address)
 
     def _other_cluster(self, cluster: Cluster, result: ProbeResult, problem: PeerProblem) -> None:
-        own, peer = result.advertised, problem.address
+        own = result.advertised
+        peer = problem.address
         if {own, peer} & self.founders:
             return
         member = next((m for m in cluster.members.values() if m.address == peer), None)

@@ -16,7 +16,10 @@ Unsigned: TypeAlias = Annotated[int, Meta(ge=0)]
 Unsigned32: TypeAlias = Annotated[int, Meta(ge=0, le=(1 << 32) - 1)]
 """An unsigned integer of 32 bits, which is a number in JSON."""
 
-VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
+VARINT = 0
+FIXED64 = 1
+BYTES = 2
+FIXED32 = 5
 _SKIPPED = {FIXED64: 8, FIXED32: 4}
 _INT64_END = 1 << 63
 _UINT64_MASK = (1 << 64) - 1
@@ -183,15 +186,18 @@ def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None]
 
     Unknown fields are ignored, as newer clients may send them.  Each field takes one of ``steps``.
     """
-    fields, values = fields_of(shape), [*shape.__struct_defaults__]
+    fields = fields_of(shape)
+    values = [*shape.__struct_defaults__]
     lists: dict[int, list[Any]] = {}
     try:
         while position < len(data):
             next(steps)
-            tag, position = data[position], position + 1
+            tag = data[position]
+            position += 1
             if tag >= 128:
                 tag, position = _read_varint(data, position - 1)
-            wire, field = tag & 7, fields.get(tag)
+            wire = tag & 7
+            field = fields.get(tag)
             if wire in _SKIPPED:
                 position += _SKIPPED[wire]
                 continue
@@ -227,11 +233,13 @@ def _add_repeated(
     steps: Iterator[None],
 ) -> None:
     """Add ``content`` to its list.  Numbers may come one by one, or together as bytes."""
-    field, packed = fields.get(tag), fields.get(tag - BYTES)
+    field = fields.get(tag)
+    packed = fields.get(tag - BYTES)
     if field is not None:
         lists.setdefault(field.place, []).append(field.kind.decode(content))
     elif packed is not None and packed.is_repeated:
-        numbers, position = lists.setdefault(packed.place, []), 0
+        numbers = lists.setdefault(packed.place, [])
+        position = 0
         while position < len(content):
             next(steps)
             number, position = _read_varint(content, position)
@@ -243,7 +251,8 @@ def _read_varint(data: bytes, position: int) -> tuple[int, int]:
     byte = data[position]
     if byte < 128:
         return byte, position + 1
-    number, shift = byte & 127, 7
+    number = byte & 127
+    shift = 7
     while shift < 70:
         position += 1
         byte = data[position]
@@ -285,7 +294,8 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
     """Return a JSON object with the field names of ``shape``, and without fields that are null."""
     if not isinstance(value, dict):
         return value
-    names, found = _json_names(shape), {}
+    names = _json_names(shape)
+    found = {}
     for name, content in value.items():
         field = names.get(name)
         if field is None or content is None:

@@ -49,7 +49,8 @@ UPDATE_BYTES = WINDOW_BYTES // 2
 """The bytes after which we open the window again."""
 NUMBER_MAX = (1 << 31) - 1
 """The highest number of a stream, and the largest window."""
-MAX_STREAMS, INITIAL_WINDOW = 3, 4
+MAX_STREAMS = 3
+INITIAL_WINDOW = 4
 HEAD = struct.Struct(">HBBBL")
 HEAD_BYTES = HEAD.size
 SETTING = struct.Struct(">HL")

@@ -26,7 +26,10 @@ from uring.core.keyspace.commands import Compact, CompactResult, Range, Refused
 from uring.core.keyspace.sorting import sorted_in_parts
 from uring.core.keyspace.state import Readable, Transaction
 
-PRESENT, _FLOOR, _RECEIVED, _RECORD = b"r", b"f", b"h", b"c"
+PRESENT = b"r"
+_FLOOR = b"f"
+_RECEIVED = b"h"
+_RECORD = b"c"
 ALL_RECORDS = _RECORD, b"d"
 """The first key and the end of the range of all records."""
 _U64_BYTES = 8
@@ -116,7 +119,8 @@ def _store(
     transaction: Transaction, changes: list[Change], size: int, records: list[Record]
 ) -> int:
     """Store ``changes`` in records, add these to ``records``, and return the new size."""
-    first, last = changes[0].revision, changes[-1].revision
+    first = changes[0].revision
+    last = changes[-1].revision
     head = size.to_bytes(_U64_BYTES)
     # Large values are counted first, so that they are not encoded again for each split.
     if sum([len(each.new) + len(each.old) for each in changes]) <= RECORD_BYTES:
@@ -243,7 +247,9 @@ class OldState:
     """The keys of a range at an old revision: the present keys with all later changes undone."""
 
     def __init__(self, present: Readable, undone: Undone) -> None:
-        self._present, self._undone, self._names = present, undone.records, undone.names
+        self._present = present
+        self._undone = undone.records
+        self._names = undone.names
 
     def get(self, key: bytes) -> bytes | None:
         return self._undone[key] if key in self._undone else self._present.get(key)
@@ -283,8 +289,11 @@ def undo(state: Readable, query: Range, known: Undone | None = None) -> Undone:
     ``known`` is an earlier result for the same revision, and for a range that includes this one.
     """
     known = known or Undone({}, [], query.revision, 0)
-    start, end, added = query.key, query.end or query.key + b"\0", dict[bytes, bytes | None]()
-    size, newest = known.size, max(known.revision, present(state)[0])
+    start = query.key
+    end = query.end or query.key + b"\0"
+    added = dict[bytes, bytes | None]()
+    size = known.size
+    newest = max(known.revision, present(state)[0])
     for change in changes_after(state, known.revision):
         name = change.name
         if start <= name < end and name not in added and name not in known.records:

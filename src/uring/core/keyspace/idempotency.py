@@ -51,7 +51,9 @@ from uring.core.keyspace.state import Readable, Transaction, read_all
 
 STAMPS_VERSION = 4
 
-_COUNTERS, _LARGE, _LARGE_COUNTERS = b"o", b"q", b"u"
+_COUNTERS = b"o"
+_LARGE = b"q"
+_LARGE_COUNTERS = b"u"
 _TRIPLE = struct.Struct(">QQQ")
 _PLACE = struct.Struct(">Q")
 _HASH_BYTES = 16

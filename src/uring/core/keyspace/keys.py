@@ -111,7 +111,9 @@ def auth_revision(state: Readable) -> int:
 
 def put(transaction: Transaction, command: Put, batch: Batch, label: str = "") -> PutResult:
     """Store a key at the revision after that of ``batch``, which the caller increases."""
-    name, value, lease = command.key, command.value, command.lease
+    name = command.key
+    value = command.value
+    lease = command.lease
     old = transaction.get(name)
     held = 0 if old is None else lease_of(old)
     if value is None:
@@ -265,9 +267,12 @@ def _selected(found: list[KeyValue], query: Range) -> list[KeyValue]:
 
 def _read_level(state: Readable, query: Range, revision: int, left: int) -> RangeResult:
     """Read one level of keys that are named like paths.  The keys in folders are not read."""
-    start, items, folders = query.key, list[KeyValue](), list[bytes]()
+    start = query.key
+    items = list[KeyValue]()
+    folders = list[bytes]()
     while start:
-        keys, start = iterate(state, start, query.end), b""
+        keys = iterate(state, start, query.end)
+        start = b""
         for name, record in keys:
             end = name.find(query.delimiter, query.prefix) + 1
             count = len(items) + len(folders)

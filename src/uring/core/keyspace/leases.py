@@ -121,17 +121,20 @@ def keys_of_neighbours(
     If the keys of many other leases lie between them, some leases are left out.
     """
     transaction.get_all([_record(lease) for lease in ids if 0 < lease < ID_END])
-    counts, total = dict[int, int](), 0
+    counts = dict[int, int]()
+    total = 0
     for lease in ids:
         count = count_keys(transaction, lease)
         if total + count > limit:
             break
         if count:
-            counts[lease], total = count, total + count
+            counts[lease] = count
+            total += count
     if not counts:
         return {}
     found: dict[int, list[bytes]] = {lease: [] for lease in counts}
-    first, end = _attached(min(counts)), _attached(max(counts), b"\xff")  # after all key spaces
+    first = _attached(min(counts))
+    end = _attached(max(counts), b"\xff")  # after all key spaces
     links = transaction.iterate_keys(b"a", first, end)
     for link in islice(links, 2 * total):
         if (names := found.get(_ID.unpack_from(link, 1)[0])) is not None:
@@ -154,7 +157,8 @@ def holders(state: Readable, query: GetLeases) -> LeaseHolders:
     """Return leases with the first keys of each."""
     count = min(query.count, LEASES_SHOWN)
     found = list_all(state, query.after, count)
-    items, size = [], 0
+    items = []
+    size = 0
     for lease in filter(attrgetter("alive"), found):
         names = keys_of(state, lease.id, LEASE_KEYS_SHOWN)
         kvs = tuple(KeyValue(name, state.get(name) or b"") for name in names)
@@ -232,7 +236,8 @@ def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease |
         return Refused(
             "conflict", f"there are already {LEASES_MAX} leases, the maximum; revoke some"
         )
-    lease, renewals = command.id, 0
+    lease = command.id
+    renewals = 0
     if lease and _read(transaction, lease):
         return Refused("conflict", f"lease {lease} already exists")
     last += 1

@@ -55,7 +55,8 @@ class Cursors:
         """Return a page at a revision that can be read; ``present`` is that of ``state``."""
         revision = query.revision or present
         cursor = self._find(query, revision)
-        source, undone = state, None
+        source = state
+        undone = None
         if revision < present:
             known = cursor.undone if cursor and cursor.revision == revision else None
             undone = history.undo(state, query, known)

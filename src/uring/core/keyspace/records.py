@@ -12,7 +12,8 @@ import struct
 
 from msgspec import Struct
 
-CLIENT, SYSTEM = b"k", b"s"
+CLIENT = b"k"
+SYSTEM = b"s"
 KEY_SPACES = CLIENT + SYSTEM
 
 LEASED = 0x80
@@ -81,7 +82,8 @@ def value_start(record: bytes) -> int:
 def new_record(old: bytes | None, revision: int, value: bytes, lease: int = 0) -> bytes:
     """Return the record of a key that is stored at ``revision``; ``old`` is its present record."""
     if old is None:
-        created, version = revision, 1
+        created = revision
+        version = 1
     else:
         created, _, version = _HEAD.unpack_from(old)
         if created > _REVISION_MAX:

@@ -218,8 +218,10 @@ def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) 
 
     Also stop after a change of the tokens: the rest were checked against the old ones.
     """
-    work, results = batch.work, list[Result]()
-    keys_end, size_end = work.keys + ENTRY_KEYS, work.size + ENTRY_BYTES
+    work = batch.work
+    results = list[Result]()
+    keys_end = work.keys + ENTRY_KEYS
+    size_end = work.size + ENTRY_BYTES
     if batch.version == 1:
         keys_end = size_end = maxsize
     for apply_together, run in groupby(commands, _fast_path):

@@ -83,7 +83,8 @@ def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult |
         return Refused("bad_request", wrong)
     budget = Budget(TXN_KEYS_MAX, RANGE_BYTES_MAX)
     state = Metered(transaction, budget, batch.work, charges_values=True)
-    run, before = Run(transaction, state, batch, command.label), len(batch.events)
+    run = Run(transaction, state, batch, command.label)
+    before = len(batch.events)
     if len(command.compares) > PREFETCHED_COMPARISONS:
         transaction.get_all([each.key for each in command.compares if not each.end])
     try:
@@ -126,7 +127,8 @@ class Run:
 
     def operations(self, txn: Txn, outcomes: Iterator[bool]) -> TxnResult:
         batch = self.batch
-        succeeded, before = next(outcomes), len(batch.events)
+        succeeded = next(outcomes)
+        before = len(batch.events)
         results: list[OpResult] = []
         ops = txn.then if succeeded else txn.otherwise
         if len(ops) > PREFETCHED_OPERATIONS:

@@ -20,7 +20,8 @@ TOO_MANY_PARTS = (
 
 def count_parts(txn: Txn) -> int:
     """Return the number of comparisons and operations in ``txn``, at all levels."""
-    count, waiting = 0, [txn]
+    count = 0
+    waiting = [txn]
     for each in waiting:  # which grows meanwhile
         count += len(each.compares)
         for op in (*each.then, *each.otherwise):
@@ -103,7 +104,8 @@ class _Ranges:
 
     def add(self, first: bytes, end: bytes) -> None:
         if first < end:
-            low, high = bisect_left(self.bounds, first), bisect_right(self.bounds, end)
+            low = bisect_left(self.bounds, first)
+            high = bisect_right(self.bounds, end)
             # At an odd place, the bound lies within a range that is there already.
             added = [bound for bound, place in ((first, low), (end, high)) if place % 2 == 0]
             self.bounds[low:high] = added
@@ -142,7 +144,8 @@ def _changed(ops: tuple[Op, ...]) -> tuple[set[bytes], _Ranges]:
             deleted.add(op.key, op.end or op.key + b"\0")
     for op in ops:
         if type(op) is Txn:
-            then, otherwise = _changed(op.then), _changed(op.otherwise)
+            then = _changed(op.then)
+            otherwise = _changed(op.otherwise)
             for key in then[0]:
                 store(key)
             for key in otherwise[0]:

@@ -120,7 +120,8 @@ def end_lease(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
         size += len(item.record)
         if size > DELETED_BYTES_MAX:  # the history can store the rest only at another revision
             batch.revision = keys.delete_all(transaction, part, batch).revision
-            part, size = [], len(item.record)
+            part = []
+            size = len(item.record)
         part.append(item)
     batch.revision = keys.delete_all(transaction, part, batch).revision
     return leases.end(transaction, lease, batch.revision)

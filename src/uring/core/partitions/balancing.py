@@ -70,7 +70,8 @@ class Targets:
 
         Partitions that are ``left_out``, or wait for a stopped worker or a trial, have none.
         """
-        names, suspects = list(self._receivers), self._suspects
+        names = list(self._receivers)
+        suspects = self._suspects
         places = self._read_owners(left_out)
         if not places:
             return
@@ -92,16 +93,19 @@ class Targets:
         found = self._found
         slots = {name: slot for slot, name in enumerate(self._receivers)}
         running = {worker: slot for slot, worker in enumerate(self._receivers.values())}
-        awaited, waiting = found.stopped.keys() - found.workers.keys(), set(left_out)
+        awaited = found.stopped.keys() - found.workers.keys()
+        waiting = set(left_out)
         for each in found.owned:
-            name, present = found.worker_name(each.worker) or "", each.ownership
+            name = found.worker_name(each.worker) or ""
+            present = each.ownership
             parts = [part for part in found.parts(each) if part not in left_out]
             if present.next in slots:
                 name = present.next
             elif name not in slots and each.worker in awaited:
                 waiting.update(parts)
                 continue
-            owner, failed = slots.get(name), running.get(failed_on(each, self._now))
+            owner = slots.get(name)
+            failed = running.get(failed_on(each, self._now))
             if failed is not None:
                 self._given_up.update(dict.fromkeys(parts, None if owner == failed else owner))
             counted = owner if failed is None else failed
@@ -129,7 +133,8 @@ class Targets:
     def _by_load(
         self, places: Sequence[int], tried: Set[int], loads: Loads, is_round: bool
     ) -> dict[int, int]:
-        found, result = self._found, dict(self._owners)
+        found = self._found
+        result = dict(self._owners)
         distribution = Distribution(
             {part: loads.for_placement(part) for part in places},
             result,

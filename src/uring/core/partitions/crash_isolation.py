@@ -134,7 +134,8 @@ class Suspects:
 
     def tolerate(self) -> None:
         """Note that a worker has crashed for another reason than the suspects."""
-        self.tolerance, self.false_alarm_at = min(self.tolerance + 1, TOLERANCE_MAX), self.now
+        self.tolerance = min(self.tolerance + 1, TOLERANCE_MAX)
+        self.false_alarm_at = self.now
 
     def _blamed(
         self, before: Suspect, age: float, is_alone: bool, is_excused: bool, survived: float
@@ -142,7 +143,8 @@ class Suspects:
         if before.crashes > 1:  # after this time it is cleared, unless the clock has changed
             age = min(age, before.trial_seconds)
         delay = round(min(max(age, before.delay / 2), WATCHED_SECONDS), 1)
-        crashes, alone = before.crashes + 1, before.alone + 1 if is_alone else 0
+        crashes = before.crashes + 1
+        alone = before.alone + 1 if is_alone else 0
         failed_trials = before.failed_trials + is_alone
         is_in_doubt = self.tolerance and delay > QUICK_SECONDS
         is_proven = alone >= (DOUBT_ALONE if is_in_doubt else len(CALM_SECONDS) + 1)
@@ -165,7 +167,8 @@ class Suspects:
         ``ages`` has the seconds for which each served suspect has had its owner.
         """
         if elapsed(self.false_alarm_at, self.now) >= WATCHED_SECONDS:
-            self.tolerance, self.false_alarm_at = 0, 0.0
+            self.tolerance = 0
+            self.false_alarm_at = 0.0
         cleared = 0
         for part, each in list(self.parts.items()):
             if each.state == "aside":

@@ -61,7 +61,8 @@ class _Rounds:
         """Return whether it is time for a round, and if so, begin it."""
         if now < self.next_at:
             return False
-        self.next_at, self.is_needed = now + ROUND_SECONDS, False
+        self.next_at = now + ROUND_SECONDS
+        self.is_needed = False
         return True
 
 
@@ -186,7 +187,8 @@ class Keeper:
         if not found.count:  # they were deleted, or never existed
             self._forget(name)
             return
-        too_new, now = self._too_new(found), self._wall_time()
+        too_new = self._too_new(found)
+        now = self._wall_time()
         next_ = await compute(self._engine, lambda: assign(found, too_new, now, is_round), is_large)
         if not self._is_leader():
             return
@@ -241,7 +243,9 @@ class Keeper:
 
     def _too_new(self, found: Partitions) -> frozenset[int]:
         """Return the new workers that must wait, because others may start at the same time."""
-        name, now, workers = found.name, self._clock.seconds(), frozenset(found.workers)
+        name = found.name
+        now = self._clock.seconds()
+        workers = frozenset(found.workers)
         # If there are owners already when this node becomes the leader, no worker has to wait.
         settled = self._settled.get(name, workers if found.owned else frozenset())
         new = workers - settled
@@ -250,7 +254,8 @@ class Keeper:
         due = min(last + SETTLE_SECONDS, first + SETTLE_SECONDS_MAX)
         if new and now < due:
             self._joining[name] = len(new), first, last
-            self._settled[name], self._later[name] = settled & workers, due
+            self._settled[name] = settled & workers
+            self._later[name] = due
             return new
         self._settled[name] = workers
         return frozenset()

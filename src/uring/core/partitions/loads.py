@@ -46,7 +46,8 @@ class Sample(Struct, frozen=True):
     workers: dict[str, Load]
 
 
-_NOTED, _SAMPLE = Decoder(Noted), Decoder(Sample)
+_NOTED = Decoder(Noted)
+_SAMPLE = Decoder(Sample)
 
 
 @frozen
@@ -94,7 +95,8 @@ def read_loads(found: Partitions, now: float) -> Loads | None:
     for each in found.owned:
         if each.ownership.count != found.count:
             continue
-        about, report = found.workers.get(each.worker), found.reports.get(each.worker)
+        about = found.workers.get(each.worker)
+        report = found.reports.get(each.worker)
         load = each.ownership.load
         if about is not None and about.balance != "load":
             measured[each.number] = None

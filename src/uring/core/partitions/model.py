@@ -121,8 +121,12 @@ class Owned(Struct, frozen=True, gc=False):
     """The mod revision of the key."""
 
 
-_OWNERSHIP, _WORKER, _STOPPED = Decoder(Ownership), Decoder(WorkerRecord), Decoder(Stopped)
-_REPORT, _COUNT, _PAUSED = Decoder(Report), Decoder(int), Decoder(Paused)
+_OWNERSHIP = Decoder(Ownership)
+_WORKER = Decoder(WorkerRecord)
+_STOPPED = Decoder(Stopped)
+_REPORT = Decoder(Report)
+_COUNT = Decoder(int)
+_PAUSED = Decoder(Paused)
 
 
 @define(eq=False)
@@ -261,7 +265,9 @@ def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -
 def load(name: str, items: Iterable[KeyValue]) -> Partitions:
     """Return the partitions that consist of ``items``.  Keys with an invalid value are ignored."""
     found = Partitions(name)
-    start, joined, paused = len(stored(found.keys.prefix)), [], None
+    start = len(stored(found.keys.prefix))
+    joined = []
+    paused = None
     for item in items:
         kind, _, rest = item.name[start:].partition(b"/")
         if kind == b"owners" and (ownership := _decode(item.value, _OWNERSHIP)):
@@ -279,9 +285,11 @@ def load(name: str, items: Iterable[KeyValue]) -> Partitions:
         elif kind == b"keeper":
             found.notes[rest.decode(errors="replace")] = item
         elif kind == b"paused" and not rest:
-            paused, found.paused_revision = _decode(item.value, _PAUSED), item.mod_revision
+            paused = _decode(item.value, _PAUSED)
+            found.paused_revision = item.mod_revision
         elif kind == b"count" and 1 <= (_decode(item.value, _COUNT) or 0) <= COUNT_MAX:
-            found.count, found.revision = int(item.value), item.mod_revision
+            found.count = int(item.value)
+            found.revision = item.mod_revision
     found.workers = {worker: about for _, worker, about in sorted(joined, key=lambda each: each[0])}
     if paused is not None:
         found.paused = set(numbers_in(paused.ranges, paused.count, found.count))

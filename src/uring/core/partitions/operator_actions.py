@@ -24,7 +24,8 @@ def drain(found: Partitions, worker: str) -> Txn:
 
     Its key gets the weight 0, which keepers of all releases understand.
     """
-    compares, ops = list[Compare](), list[Op]()
+    compares = list[Compare]()
+    ops = list[Op]()
     for each in _find(found, worker):
         if found.workers[each].weight > 0:
             _set_weight(found, each, 0, found.workers[each].weight, compares, ops)
@@ -34,7 +35,8 @@ def drain(found: Partitions, worker: str) -> Txn:
 def undrain(found: Partitions, worker: str, now: float) -> Txn:
     """Let a worker get partitions again, whether it is drained or on probation."""
     crashes = Crashes(found, now)
-    compares, ops = [crashes.unchanged()], list[Op]()
+    compares = [crashes.unchanged()]
+    ops = list[Op]()
     for each in _find(found, worker):
         about = found.workers[each]
         crashes.programs.pop(program_of(about), None)
@@ -79,7 +81,8 @@ def pause(found: Partitions, parts: Collection[int]) -> Txn:
 
 def resume(found: Partitions, parts: Collection[int], now: float) -> Txn:
     """End the pause of these partitions, and retry those at once that are set aside."""
-    txn, crashes = _store_paused(found, found.paused - _checked(found, parts)), Crashes(found, now)
+    txn = _store_paused(found, found.paused - _checked(found, parts))
+    crashes = Crashes(found, now)
     for part in set(crashes.suspects.with_state("aside")).intersection(parts):
         crashes.suspects.retry(part)
     return Txn((*txn.compares, crashes.unchanged()), (*txn.then, *crashes.puts()))

@@ -61,9 +61,11 @@ def assign(
     The workers in ``too_new`` get no partitions yet, so that several workers that start together
     share them at once.  ``now`` is the wall clock.  With ``is_round``, loads are balanced.
     """
-    crashes, loads = Crashes(found, now), read_loads(found, now)
+    crashes = Crashes(found, now)
+    loads = read_loads(found, now)
     crashes.review()
-    probation, conflicts = crashes.probation(), found.conflicts()
+    probation = crashes.probation()
+    conflicts = found.conflicts()
     receivers = _receivers(found, too_new, probation)
     blocked = {part for each in conflicts for part in found.parts(each)}
     withheld = found.paused | set(crashes.suspects.with_state("aside"))
@@ -177,11 +179,13 @@ class _Changes:
 
     def _stops(self) -> Iterator[Op]:
         """Tell running owners to stop their work, unless they keep the partition."""
-        found, targets = self.found, self.targets.names
+        found = self.found
+        targets = self.targets.names
         for each in found.owned:
             if not found.is_served(each):
                 continue
-            name, present = targets.get(each.number), each.ownership
+            name = targets.get(each.number)
+            present = each.ownership
             if name is not None:
                 keeps = self.receivers[name] == each.worker and present.count == found.count
                 if not keeps and present.next != name:
@@ -197,7 +201,9 @@ class _Changes:
 
     def _moves(self) -> Iterator[Op]:
         """Give the partitions without a running owner to their targets."""
-        found, targets, assigned = self.found, self.targets.names, set[int]()
+        found = self.found
+        targets = self.targets.names
+        assigned = set[int]()
         waiting = self.withheld | self.targets.untried
         for each in found.owned:
             parts = found.parts(each)
@@ -245,7 +251,8 @@ class _Changes:
         return "join" if next_ in self.targets.newcomers else "balance"
 
     def _log_take_over(self, owned: Owned, part: int) -> None:
-        present, next_ = owned.ownership, self.targets.names[part]
+        present = owned.ownership
+        next_ = self.targets.names[part]
         if present.next is not None and present.released:
             return  # this move was logged when the owner was told to stop
         name = self.found.worker_name(owned.worker) or self.crashes.new.get(owned.worker)

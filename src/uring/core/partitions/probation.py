@@ -97,7 +97,8 @@ class Crashes:
 
     def __attrs_post_init__(self) -> None:
         note = self._stored = self._found.note("crashes", _NOTE) or _Note()
-        self.members, self.programs = dict(note.members), dict(note.programs)
+        self.members = dict(note.members)
+        self.programs = dict(note.programs)
         parts = {
             part: suspect
             for suspect, stored in note.suspects
@@ -114,7 +115,8 @@ class Crashes:
 
     def puts(self) -> list[Put]:
         """Return the operations that store the note, if it has changed."""
-        suspects, groups = self.suspects, defaultdict(list)
+        suspects = self.suspects
+        groups = defaultdict(list)
         for part, suspect in sorted(suspects.parts.items()):
             groups[suspect].append(part)
         note = _Note(
@@ -132,7 +134,9 @@ class Crashes:
 
     def review(self) -> None:
         """Note which workers have joined, left and crashed, and what time has changed."""
-        found, now, suspects = self._found, self._now, self.suspects
+        found = self._found
+        now = self._now
+        suspects = self.suspects
         ended = {id_: each for id_, each in self.members.items() if id_ not in found.workers}
         lost: defaultdict[int, dict[int, float]] = defaultdict(dict)
         served: dict[int, float] = {}
@@ -207,7 +211,8 @@ class Crashes:
 
         No worker is on probation if that would leave none to do the work.
         """
-        found, waiting = self._found, {}
+        found = self._found
+        waiting = {}
         for worker, member in self.members.items() if self.programs else ():
             crashed = self.programs.get(member.program)
             if crashed and crashed.count >= PROBATION_CRASHES and worker in found.workers:

@@ -31,10 +31,13 @@ def view_all(
 
 def view(found: Partitions, now: float, old_keeper: str | None = None) -> dict[str, Any]:
     """Return the workers and the partitions of each, and the partitions that nobody serves."""
-    parts, crashes, loads = found.served(), Crashes(found, now), read_loads(found, now)
+    parts = found.served()
+    crashes = Crashes(found, now)
+    loads = read_loads(found, now)
     served = {part for each in parts.values() for part in each}
     even = Evenness({}, {}, None, {}) if loads is None else evenness(found, loads)
-    probation, suspects = crashes.probation(), crashes.suspects
+    probation = crashes.probation()
+    suspects = crashes.suspects
     waiting = set(suspects.with_state("waiting")) - served - found.paused
     return {
         "name": found.name,

@@ -43,7 +43,9 @@ class Distribution:
         load of a partition that may move there from another worker.
         """
         self.owners = owners
-        self._loads, self._weights, self._accepts = loads, weights, accepts or {}
+        self._loads = loads
+        self._weights = weights
+        self._accepts = accepts or {}
         self._workers = range(len(weights))
         self._mean = sum(loads.values()) / sum(weights)
         self._best = best_level(loads.values(), weights)
@@ -66,19 +68,23 @@ class Distribution:
 
     def place(self, parts: Iterable[int]) -> None:
         """Give partitions without an owner to the workers with the most room, heavy ones first."""
-        levels, weights = self._levels, self._weights
+        levels = self._levels
+        weights = self._weights
         takers = [each for each in self._workers if self._accepts.get(each) != 0] or self._workers
         for part in sorted(parts, key=self._loads.__getitem__, reverse=True):
             load = self._loads[part]
             level, worker = min([(levels[each] + load / weights[each], each) for each in takers])
-            self.owners[part], levels[worker] = worker, level
+            self.owners[part] = worker
+            levels[worker] = level
 
     def fill(self, newcomers: Iterable[int]) -> None:
         """Move partitions from the fullest workers to new ones, until these have their shares."""
-        levels, takers = self._levels, list(newcomers)
+        levels = self._levels
+        takers = list(newcomers)
         givers = [each for each in self._workers if each not in takers]
         while takers and givers:
-            taker, giver = min(takers, key=levels.__getitem__), max(givers, key=levels.__getitem__)
+            taker = min(takers, key=levels.__getitem__)
+            giver = max(givers, key=levels.__getitem__)
             if levels[taker] >= FILLED * min(self._mean, levels[giver]):
                 return
             part = self._choose(giver, taker, self._mean, self._mean)
@@ -91,7 +97,8 @@ class Distribution:
 
     def relieve(self, above: float, moves_max: int) -> None:
         """Relieve the workers whose fullness is ``above``, by moving up to ``moves_max``."""
-        levels, goal = self._levels, GOAL * self._best
+        levels = self._levels
+        goal = GOAL * self._best
         givers = {each: None for each in self._workers if levels[each] > above * self._best}
         self._origins.clear()
         for _ in range(4 * moves_max):  # a partition that moves again counts only once
@@ -140,8 +147,11 @@ class Distribution:
 
     def _choose(self, giver: int, taker: int, down_to: float, up_to: float) -> int | None:
         """Return the partition that brings two workers nearest to these levels, if any helps."""
-        levels, weights, movable = self._levels, self._weights, self._movable[giver]
-        excess, room = -self._room(giver, down_to), self._room(taker, up_to)
+        levels = self._levels
+        weights = self._weights
+        movable = self._movable[giver]
+        excess = -self._room(giver, down_to)
+        room = self._room(taker, up_to)
         evens = (levels[giver] - levels[taker]) / (1 / weights[giver] + 1 / weights[taker])
         wanted = min(each for each in (excess, room, evens) if each > 0)
         end = bisect_left(movable, (self._accepts.get(taker, float("inf")),))
@@ -164,7 +174,9 @@ class Distribution:
 
     def _exchange(self, part: int, taker: int, returned_max: int) -> tuple[float, list[int]]:
         """Return the higher level after ``taker`` gets ``part``, and what it returns for that."""
-        giver, weights, goal = self.owners[part], self._weights, GOAL * self._best
+        giver = self.owners[part]
+        weights = self._weights
+        goal = GOAL * self._best
         low = self._levels[giver] - self._loads[part] / weights[giver]
         high = self._levels[taker] + self._loads[part] / weights[taker]
         returned: list[int] = []
@@ -175,11 +187,13 @@ class Distribution:
             fits = raised <= max(goal, high - load / weights[taker] + EXCHANGE_GAIN * self._best)
             if fits and load <= self._accepts.get(giver, load):
                 returned.append(other)
-                low, high = raised, high - load / weights[taker]
+                low = raised
+                high -= load / weights[taker]
         return max(low, high, goal), returned
 
     def _move(self, part: int, taker: int) -> None:
-        giver, load = self.owners[part], self._loads[part]
+        giver = self.owners[part]
+        load = self._loads[part]
         del self._movable[giver][bisect_left(self._movable[giver], (load, part))]
         insort(self._movable[taker], (load, part))
         self._levels[giver] -= load / self._weights[giver]

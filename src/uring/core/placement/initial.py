@@ -105,13 +105,17 @@ def _vary(owners: Owners, replicas: int, rounds: int) -> None:
 
 def _exchange(state: PlacementState) -> None:
     """Exchange the owners of random vnodes where that causes no clash."""
-    owners, size = state.owners, state.size
+    owners = state.owners
+    size = state.size
     random = Sequence64(size)
     if not 1 < size <= _EXCHANGE_SIZE_MAX:
         return
     for vnode in range(size):
         other = (vnode + 1 + random.below(size - 1)) % size
-        one, two = owners[vnode], owners[other]
-        owners[vnode], owners[other] = two, one
+        one = owners[vnode]
+        two = owners[other]
+        owners[vnode] = two
+        owners[other] = one
         if one != two and (state.cost(vnode, two) or state.cost(other, one)):
-            owners[vnode], owners[other] = one, two
+            owners[vnode] = one
+            owners[other] = two

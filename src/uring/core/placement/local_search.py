@@ -89,7 +89,8 @@ class _Search:
 
     def find_clashes(self) -> None:
         """Find the vnodes that clash; in a large ring, only near those that move."""
-        state, owners = self.state, self.state.owners
+        state = self.state
+        owners = self.state.owners
         if self.before is None or state.size <= _FULL_CHECK_SIZE_MAX:
             suspects = state.clashing()
         else:
@@ -124,7 +125,8 @@ class _Search:
         budget = self.budget
         self._tabu.clear()
         while self.costs and idle < budget.idle_steps and self._evaluated < budget.exchanges:
-            step, idle = step + 1, idle + 1
+            step += 1
+            idle += 1
             exchange = self._best_exchange(step)
             if exchange:
                 self._apply(exchange)
@@ -163,7 +165,8 @@ class _Search:
                 continue
             gain = self._gain(exchange)
             if gain > best_gain:
-                best, best_gain = exchange, gain
+                best = exchange
+                best_gain = gain
                 if gain >= self.costs[vnode]:
                     break  # no exchange gains more
         return best
@@ -179,7 +182,9 @@ class _Search:
         return low <= self._loads[slot] + more <= high
 
     def _exchanges(self, vnode: int) -> Iterator[Steps]:
-        owners, before, origin = self.state.owners, self.before, self._owner_before(vnode)
+        owners = self.state.owners
+        before = self.before
+        origin = self._owner_before(vnode)
         owner = owners[vnode]
         moves = owner != origin
         if moves and self._may_own(owner, -1):
@@ -213,13 +218,15 @@ class _Search:
         return chain(range(start, size), range(start))
 
     def _some_partners(self, vnode: int) -> Iterator[int]:
-        size, half = self.state.size, _PARTNERS_MAX // 2
+        size = self.state.size
+        half = _PARTNERS_MAX // 2
         if self._sorted_moves is None:
             self._sorted_moves = sorted(self.moves)
         moving = self._sorted_moves
         start = self._random.below(len(moving))
         yield from islice(chain(moving[start:], moving[:start]), half)
-        origin, start = self._owner_before(vnode), self._random.below(size)
+        origin = self._owner_before(vnode)
+        start = self._random.below(size)
         if origin in self.limits:
             yield from islice(owned(self.state.owners, origin, start), half)
         else:
@@ -229,7 +236,8 @@ class _Search:
 
     def _gain(self, exchange: Steps) -> int:
         """Return by how much an exchange lowers the cost of the vnodes in it."""
-        state, owners = self.state, self.state.owners
+        state = self.state
+        owners = self.state.owners
         previous = [owners[vnode] for vnode, _ in exchange]
         gain = 0
         # One after the other, so that a clash between the two is counted once.
@@ -259,7 +267,8 @@ class _Search:
 
     def _near(self, vnodes: Iterable[int]) -> list[int]:
         """Return ``vnodes`` and all that can clash with them, ascending."""
-        steps, size = range(1 - self.state.replicas, self.state.replicas), self.state.size
+        steps = range(1 - self.state.replicas, self.state.replicas)
+        size = self.state.size
         return sorted({(vnode + step) % size for vnode in vnodes for step in steps})
 
     def _update_costs(self, vnodes: Iterable[int]) -> None:

@@ -107,8 +107,11 @@ def _replace_removed(change: Rebalance) -> None:
 
 def _give_surplus(change: Rebalance) -> None:
     """Move vnodes, evenly around the ring, from nodes with too many to nodes that need some."""
-    size, owners, give = change.state.size, change.state.owners, change.give
-    takers, count = interleaved(change.need), sum(give.values())
+    size = change.state.size
+    owners = change.state.owners
+    give = change.give
+    takers = interleaved(change.need)
+    count = sum(give.values())
     for number in range(count):
         start = number * size // count
         for vnode in range(start, min(size, start + _VNODES_TRIED)):

@@ -56,12 +56,15 @@ class PlacementState:
 
     def cost(self, vnode: int, slot: int) -> int:
         """Return the cost of the clashes that ``vnode`` has if ``slot`` owns it."""
-        owners, size, clashes = self.owners, self.size, 0
+        owners = self.owners
+        size = self.size
+        clashes = 0
         for step in range(1, self.replicas):
             clashes += (owners[vnode - step] == slot) + (owners[(vnode + step) % size] == slot)
         if not self.zones:
             return clashes * CLASH
-        zones, mild = self.zones, 0
+        zones = self.zones
+        mild = 0
         zone = zones.get(slot, -1)
         for step in range(1, self.zones_apart):
             mild += (zones.get(owners[vnode - step]) == zone) + (

@@ -53,7 +53,8 @@ def repeated(counts: Iterable[tuple[int, int]]) -> Owners:
 
 def runs(owners: Owners) -> list[tuple[int, int, int]]:
     """Return (slot, first vnode, last vnode + 1) of each run of vnodes with the same owner."""
-    found, start = [], 0
+    found = []
+    start = 0
     for slot, run in groupby(owners):
         end = start + len(list(run))
         found.append((slot, start, end))

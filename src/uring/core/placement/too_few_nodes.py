@@ -41,7 +41,8 @@ def rebalance_few_nodes(change: Rebalance) -> None:
         whole = sum(change.need.values())
         for givers in (change.removed, change.give):
             for giver, given in givers.items():
-                own, kept = homes.get(slot, -1), homes.get(giver, -1)
+                own = homes.get(slot, -1)
+                kept = homes.get(giver, -1)
                 others = [number for number in homes.values() if number not in (own, kept)]
                 share = min(change.need[slot], -(-given * part // whole))
                 vnodes = _choose(members, giver, ([own], shared, others, [kept]), share)
@@ -85,7 +86,8 @@ def _take_evenly(lists: Sequence[list[int]], count: int) -> list[int]:
     taken = []
     for vnodes in filter(None, lists):
         share = -(-count * len(vnodes) // total)
-        count, total = count - share, total - len(vnodes)
+        count -= share
+        total -= len(vnodes)
         start = len(vnodes) - share
         taken += vnodes[start:]
         del vnodes[start:]

@@ -27,7 +27,8 @@ PARTITIONS_PREFIX = "assignments:"
 BITS = 12
 COUNT_MAX = 1 << BITS
 """The most partitions of a set.  One worker may own them all, and needs a watch for each."""
-SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
+SET_NAME_BYTES_MAX = 200
+NAME_BYTES_MAX = 1024
 
 
 class Record(Stored, frozen=True):
@@ -42,7 +43,8 @@ class Keys:
     """The keys of the set ``name``, and the name of its partitions."""
 
     def __init__(self, name: str) -> None:
-        self.items, self.errors = f"{PREFIX}{name}/items/", f"{PREFIX}{name}/errors/"
+        self.items = f"{PREFIX}{name}/items/"
+        self.errors = f"{PREFIX}{name}/errors/"
         self.outbox = f"{PREFIX}{name}/outbox/"
         self.partitions = PARTITIONS_PREFIX + name
 

@@ -113,7 +113,8 @@ def split_limit(value: bytes) -> tuple[float, bytes]:
 
 def count_holders(limits: Iterable[float]) -> int:
     """Return how many of the first keys hold the lock, from the limits of a queue in its order."""
-    holders, strictest = 0, math.inf
+    holders = 0
+    strictest = math.inf
     for limit in limits:
         strictest = min(strictest, limit)
         if holders >= strictest:

@@ -42,10 +42,13 @@ class Keys:
 
     def __init__(self, name: str) -> None:
         self.prefix = prefix = f"{PREFIX}{name}/"
-        self.count, self.paused = f"{prefix}count", f"{prefix}paused"
+        self.count = f"{prefix}count"
+        self.paused = f"{prefix}paused"
         self.notes = f"{prefix}keeper/"
-        self.workers, self.owners = f"{prefix}workers/", f"{prefix}owners/"
-        self.reports, self.stopped = f"{prefix}reports/", f"{prefix}stopped/"
+        self.workers = f"{prefix}workers/"
+        self.owners = f"{prefix}owners/"
+        self.reports = f"{prefix}reports/"
+        self.stopped = f"{prefix}stopped/"
 
     def owner(self, worker: int, number: int | str = "") -> str:
         """Return the key by which a worker owns a partition, or the prefix of all its keys."""

@@ -27,7 +27,8 @@ from uring.core.recipes.retry_and_crash_rules import (
 from uring.core.recipes.stored_json import Stored
 
 PREFIX = "timers/"
-SET_NAME_BYTES_MAX, NAME_BYTES_MAX = 200, 1024
+SET_NAME_BYTES_MAX = 200
+NAME_BYTES_MAX = 1024
 
 
 class Entry(Stored, frozen=True):
@@ -255,10 +256,14 @@ class Keys:
 
     def __init__(self, name: str) -> None:
         self.prefix = f"{PREFIX}{name}/"
-        self.timer, self.due = f"{self.prefix}timer/", f"{self.prefix}due/"
-        self.run, self.failed = f"{self.prefix}run/", f"{self.prefix}failed/"
-        self.worker, self.options = f"{self.prefix}worker/", f"{self.prefix}options"
-        self.history, self.expiry = f"{self.prefix}history/", f"{self.prefix}expiry/"
+        self.timer = f"{self.prefix}timer/"
+        self.due = f"{self.prefix}due/"
+        self.run = f"{self.prefix}run/"
+        self.failed = f"{self.prefix}failed/"
+        self.worker = f"{self.prefix}worker/"
+        self.options = f"{self.prefix}options"
+        self.history = f"{self.prefix}history/"
+        self.expiry = f"{self.prefix}expiry/"
         self.full = f"{self.prefix}full/"
         self.paused = f"{self.prefix}paused"
         self.ending = f"{self.prefix}ending/"

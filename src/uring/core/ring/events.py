@@ -42,7 +42,8 @@ def events(changes: Sequence[Change]) -> Iterator[dict[str, Any]]:
             event = {"vnode": int(vnode), "state": "owned", "source": source, "target": target}
             yield {"Handoff": event}
     if changes[0].label.startswith(ABANDON):
-        node, vnodes = changes[0].label.removeprefix(ABANDON), _reowned(kinds)
+        node = changes[0].label.removeprefix(ABANDON)
+        vnodes = _reowned(kinds)
         yield {"NodeAbandoned": {"node": node, "vnodes": vnodes}}
 
 

@@ -48,7 +48,8 @@ def finish(ring: Ring, vnode: int, lease: int, joined: int) -> Txn | None:
     if name is None:
         raise Conflict("the lease has expired; join the ring again")
     slot = ring.targets[vnode]
-    source, target = ring.names.get(ring.owners[vnode]), ring.names.get(slot)
+    source = ring.names.get(ring.owners[vnode])
+    target = ring.names.get(slot)
     if target is None or source == target:  # all nodes may have been removed
         return None
     if source != name:

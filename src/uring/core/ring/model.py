@@ -199,7 +199,8 @@ def load(name: str, read_at: int, items: Iterable[KeyValue]) -> Ring:
     for item in items:
         kind, _, rest = item.name[start:].decode().partition("/")
         if kind == "definition":
-            ring.definition, ring.revision = decode_definition(item.value), item.mod_revision
+            ring.definition = decode_definition(item.value)
+            ring.revision = item.mod_revision
         elif kind == "worker":
             ring.workers[rest] = decode_worker(item.value)
             ring.worker_revisions[rest] = item.create_revision
@@ -261,7 +262,8 @@ def decode_moved(value: bytes) -> tuple[int, str, str]:
 def different(first: Owners, second: Owners) -> Iterator[int]:
     """Yield the vnodes that have another slot in the second list."""
     for start in range(0, len(first), 1024):
-        a, b = first[start : start + 1024], second[start : start + 1024]
+        a = first[start : start + 1024]
+        b = second[start : start + 1024]
         if a != b:
             yield from (start + place for place, differs in enumerate(map(ne, a, b)) if differs)
 

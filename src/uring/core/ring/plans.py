@@ -94,7 +94,8 @@ def plan(ring: Ring, change: RingChange) -> Plan:
     """Return the ring after ``change``.  Raises a UringError if the change is not possible."""
     _check_values(change)
     _check_ring(ring, change)
-    nodes, before = _nodes_after(ring, change), ring.targets
+    nodes = _nodes_after(ring, change)
+    before = ring.targets
     if ring.definition.strategy == "continuous":
         targets = contiguous(ring.definition.size, nodes)
     else:
@@ -146,7 +147,8 @@ def store_owners(ring: Ring, owners: Owners, others: tuple[Put, ...] = (), label
 
 def _owners_after(found: Plan, workers: set[int]) -> Owners:
     """Return who owns each vnode after a plan: a worker, until it has handed the vnode off."""
-    owners, targets = found.ring.owners[:], found.targets
+    owners = found.ring.owners[:]
+    targets = found.targets
     for vnode in different(owners, targets):
         if owners[vnode] not in workers:
             owners[vnode] = targets[vnode]
@@ -157,7 +159,8 @@ def moved_ranges(before: Owners, after: Owners) -> tuple[tuple[int, int, int, in
     """Return ranges of vnodes that move: first vnode, last vnode + 1, slots from and to."""
     found: list[tuple[int, int, int, int]] = []
     for vnode in different(before, after):
-        source, target = before[vnode], after[vnode]
+        source = before[vnode]
+        target = after[vnode]
         if found and found[-1][1:] == (vnode, source, target):
             found[-1] = (found[-1][0], vnode + 1, source, target)
         else:
@@ -242,7 +245,8 @@ def _check_values(change: RingChange) -> None:
 def _check_ring(ring: Ring, change: RingChange) -> None:
     """Raise an error if the ring does not allow ``change``."""
     check_exists(ring)
-    added, removed = {new.name for new in change.add}, set(change.remove)
+    added = {new.name for new in change.add}
+    removed = set(change.remove)
     if len(added | removed) < len(change.add) + len(change.remove):
         raise Conflict("a node occurs twice; add or remove each node only once")
     if (added | removed) & (change.weights.keys() | change.zones.keys()):

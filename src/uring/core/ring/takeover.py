@@ -35,7 +35,8 @@ class TakeOver:
         return Deferred.fromCoroutine(self._check())
 
     async def _check(self) -> None:
-        ended, unserved = frozenset[str](), 0
+        ended = frozenset[str]()
+        unserved = 0
         if self._is_leader():
             try:
                 ring = await self._read_nodes()
@@ -47,12 +48,14 @@ class TakeOver:
                         await rings.take_over(found, self._name)
             except Exception as error:  # also if a newer release, or a copy, has stored the keys
                 self._log.info("will retry taking over vnodes: {error}", error=error)
-        self._ended, self._engine.measures.unserved_vnodes = ended, unserved
+        self._ended = ended
+        self._engine.measures.unserved_vnodes = unserved
 
     async def _read_nodes(self) -> Ring:
         """Return the ring without the owners of its vnodes."""
         ring = Ring(self._name, 0)
-        definition, worker = ring.key("definition"), ring.key("worker", "")
+        definition = ring.key("definition")
+        worker = ring.key("worker", "")
         ranges = Range(definition), Range(worker, after(worker))
         found = await read(self._engine, *ranges, stale=True)
         return load(self._name, 0, [item for each in found for item in each.items])

@@ -82,7 +82,8 @@ async def set_limits(rings: Rings, limits: Limits) -> None:
 async def begin(rings: Rings, vnode: int, lease: int) -> None:
     """Begin to transfer a vnode, unless it has begun, or the vnode is assigned to its owner."""
     for _ in range(ATTEMPTS):
-        transfers, ring = await read_transfers(rings), await rings.read()
+        transfers = await read_transfers(rings)
+        ring = await rings.read()
         source = _owner(ring, vnode, lease)
         target = ring.names.get(ring.targets[vnode])
         if target is None or target == source or vnode in transfers.by_vnode:

@@ -57,7 +57,8 @@ def _parts(ring: Ring) -> Iterator[tuple[Node, list[tuple[int, int]]]]:
 def vnode(ring: Ring, number: int) -> dict[str, Any]:
     """Return the owner of a vnode, the assigned node, and the nodes of the replicas."""
     check_vnode(ring, number)
-    size, replicas = ring.definition.size, ring.definition.replicas
+    size = ring.definition.size
+    replicas = ring.definition.replicas
     slots = [ring.targets[(number + step) % size] for step in range(replicas)]
     return {
         **_handoff(ring, number),
@@ -108,9 +109,12 @@ def handoffs(ring: Ring, source: str, start: int, count: int) -> dict[str, Any]:
 
 def plan(found: Plan, form: str) -> dict[str, Any]:
     """Return what a change would do.  The field ``plan`` can be committed."""
-    ring, after = found.ring, {node.slot: node.name for node in found.nodes}
-    names, before = {**ring.names, **after}, count_vnodes(ring.targets)
-    loads, replicas = count_vnodes(found.targets), ring.definition.replicas
+    ring = found.ring
+    after = {node.slot: node.name for node in found.nodes}
+    names = {**ring.names, **after}
+    before = count_vnodes(ring.targets)
+    loads = count_vnodes(found.targets)
+    replicas = ring.definition.replicas
     shares = [NodeShare(node.slot, node.weight, node.zone) for node in found.nodes]
     present = {node.slot: before[node.slot] for node in ring.definition.nodes}
     return {

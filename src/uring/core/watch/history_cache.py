@@ -26,7 +26,8 @@ OVERHEAD, NAME_OVERHEAD = 200, 48
 SELECTIONS_MAX = 4
 """The number of prefixes for which a piece keeps its notifications, with their encodings."""
 
-_FIRST, _REVISION = attrgetter("first"), attrgetter("revision")
+_FIRST = attrgetter("first")
+_REVISION = attrgetter("revision")
 
 
 @define(eq=False)
@@ -83,10 +84,13 @@ class Piece:
         if self.last >= revision:
             self.last = revision - 1
             self.changes = self.changes[: bisect_left(self.changes, revision, key=_REVISION)]
-            self._selections, self._index = {}, []
+            self._selections = {}
+            self._index = []
 
     def drop_changes(self) -> None:
-        self.changes, self._selections, self._index = (), {}, []
+        self.changes = ()
+        self._selections = {}
+        self._index = []
 
 
 @define(eq=False)
@@ -103,13 +107,15 @@ class PieceCache:
 
         Return the next revision, its piece if that is known, and the number of searched pieces.
         """
-        pieces, searched = self._pieces, 0
+        pieces = self._pieces
+        searched = 0
         for place in range(max(0, bisect_right(pieces, revision, key=_FIRST) - 1), len(pieces)):
             piece = pieces[place]
             if piece.first > revision:
                 break
             if piece.last >= revision:
-                searched, piece.used = searched + 1, now
+                searched += 1
+                piece.used = now
                 if piece.may_have(prefix):
                     if piece in self._loaded:
                         self._loaded[piece] = self._loaded.pop(piece)

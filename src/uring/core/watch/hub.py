@@ -218,10 +218,13 @@ class Hub:
             matches = self._match_large(events)
         else:
             matches = self._live.match(notifications(events))
-        sent, weight, weighed = 0, 0, None
+        sent = 0
+        weight = 0
+        weighed = None
         for subscription, batch in matches:
             if batch is not weighed:  # the subscriptions to a prefix follow each other
-                weight, weighed = _weight_of(batch), batch
+                weight = _weight_of(batch)
+                weighed = batch
             is_late = sent >= LIVE_EVENTS and weight > SMALL_BATCH
             self._send_live(subscription, batch, now, is_late)
             sent += weight
@@ -286,7 +289,8 @@ class Hub:
 
     def _work(self) -> None:
         """Send one piece each to some subscriptions, so that the reactor is not busy for long."""
-        self._working, self._work_done = None, 0
+        self._working = None
+        self._work_done = 0
         self._may_send()
         for _ in range(len(self._blocked) + len(self._queue)):
             queue = self._next_queue()
@@ -309,7 +313,9 @@ class Hub:
             if not subscription.sink.full:
                 self._read_snapshot(subscription)
             return
-        watch, wanted, following = subscription.watch, subscription.next, self.history.next
+        watch = subscription.watch
+        wanted = subscription.next
+        following = self.history.next
         is_missed = wanted < self.history.floor
         may_skip = watch.begins_with_snapshot or (is_missed and watch.read_snapshot is not None)
         if subscription.is_fresh and may_skip:
@@ -329,7 +335,8 @@ class Hub:
 
     def _catch_up(self, subscription: Subscription) -> None:
         """Skip the pieces without changes for a subscription, and send or read the next one."""
-        now, prefix = self.clock.seconds(), subscription.watch.prefix
+        now = self.clock.seconds()
+        prefix = subscription.watch.prefix
         wanted, piece, searched = self._pieces.skip(subscription.next, prefix, now)
         self._work_done += searched * SEARCH_BYTES
         subscription.next = wanted
@@ -364,7 +371,8 @@ class Hub:
         self._work_later()
         if subscription.mode is Mode.ENDED or not self._may_send():
             return
-        wanted, floor = subscription.next, self.history.floor
+        wanted = subscription.next
+        floor = self.history.floor
         is_missing = isinstance(result, Failure)
         if isinstance(result, Failure):
             self.log.warn("a watch has ended: {why}", why=result.getErrorMessage())
@@ -420,7 +428,8 @@ class Hub:
     def _send_part(self, subscription: Subscription, backlog: Backlog) -> None:
         part = next(backlog.parts, None)
         if part is None:
-            subscription.next, subscription.backlog = backlog.following, None
+            subscription.next = backlog.following
+            subscription.backlog = None
         else:
             subscription.next = part[-1].revision + (not part[-1].has_more)
             self._work_done += large_batches.PART_BYTES
@@ -511,7 +520,8 @@ class Hub:
     def _drop(self, subscription: Subscription) -> None:
         if subscription.mode is Mode.LIVE and subscription.watch.prefix:
             self._live.remove(subscription)
-        subscription.mode, subscription.backlog = Mode.ENDED, None
+        subscription.mode = Mode.ENDED
+        subscription.backlog = None
         for group in (self._all, self._waiting, self._local, self._snapshots_wanted):
             group.pop(subscription, None)
         snapshot, subscription.snapshot = subscription.snapshot, None

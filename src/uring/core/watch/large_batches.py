@@ -45,12 +45,14 @@ def divide(notifications: Iterable[Notification]) -> Iterator[Part]:
 
     ``notifications`` is read only as far as the next part needs it.
     """
-    part, size = list[Notification](), 0
+    part = list[Notification]()
+    size = 0
     for _, group in groupby(notifications, attrgetter("revision", "is_kept")):
         for piece, added, is_whole in _divide_revision(group):
             if part and (not is_whole or size + added > PART_BYTES):
                 yield part
-                part, size = [], 0
+                part = []
+                size = 0
             if is_whole:
                 part += piece
                 size += added
@@ -62,11 +64,15 @@ def divide(notifications: Iterable[Notification]) -> Iterator[Part]:
 
 def _divide_revision(notifications: Iterable[Notification]) -> Iterator[tuple[Part, int, bool]]:
     """Yield the parts of a revision with their sizes, and whether that is the whole revision."""
-    part, size, is_whole = list[Notification](), 0, True
+    part = list[Notification]()
+    size = 0
+    is_whole = True
     for notification in notifications:
         if size >= PART_BYTES:
             yield [*part[:-1], replace(part[-1], has_more=True, encoded={})], size, False
-            part, size, is_whole = [], 0, False
+            part = []
+            size = 0
+            is_whole = False
         part.append(notification)
         size += size_of(notification.events)
     yield part, size, is_whole

@@ -66,7 +66,8 @@ class PrefixIndex:
         """Return the events that can match.  Usually these are few, and this is quick."""
         if not self._lengths:
             return []
-        length, heads = self._head_length, self._heads
+        length = self._head_length
+        heads = self._heads
         return [event for event in events if event.name[:length] in heads]
 
     def select(self, events: Sequence[Event]) -> Iterator[tuple[list[Subscription], list[Event]]]:

@@ -89,7 +89,8 @@ class History:
     def reset(self, revision: int, floor: int) -> None:
         """Continue after another state, at ``revision``, has replaced the present one."""
         self.release_memory()
-        self.last, self.floor = revision, floor
+        self.last = revision
+        self.floor = floor
 
 
 def _memory_of(record: Record) -> int:

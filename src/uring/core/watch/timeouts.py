@@ -20,7 +20,8 @@ def expired_timeout(
 
     ``resume`` is the first revision that was not sent.
     """
-    snapshot, mode = subscription.snapshot, subscription.mode
+    snapshot = subscription.snapshot
+    mode = subscription.mode
     idle = now - subscription.last_event_at
     if mode is Mode.WAITING and idle > WAIT_SECONDS:
         reason = f"this node has not reached revision {subscription.next} yet; try another one"

@@ -19,8 +19,10 @@ from uring.utils.runtime.base import Runtime, Task, resolve
 from uring.utils.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
 from uring.utils.runtime.network import Network
 
-TIMEOUT_SECONDS, ATTEMPT_SECONDS = 5.0, 2.0
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.4
+TIMEOUT_SECONDS = 5.0
+ATTEMPT_SECONDS = 2.0
+PAUSE_SECONDS = 0.05
+PAUSE_SECONDS_MAX = 0.4
 LOGINS_MAX = 3
 """The logins for one attempt.  A member that is behind may refuse even a new token."""
 REFUSED_LOGIN_SECONDS = 1.0
@@ -46,8 +48,10 @@ class Channel:
     ) -> None:
         self.endpoints = list(dict.fromkeys(address.endpoints))
         self.dialer = Dialer(network, address.ca, address.certificate)
-        self._runtime, self._login = runtime, address.login
-        self._timeout, self._wait_for_ready = timeout, wait_for_ready
+        self._runtime = runtime
+        self._login = address.login
+        self._timeout = timeout
+        self._wait_for_ready = wait_for_ready
         self._current = self._moves = 0
         self._connections: dict[str, list[Connection]] = {each: [] for each in self.endpoints}
         self._openings: dict[str, Task[None]] = {}
@@ -101,13 +105,18 @@ class Channel:
 
         A write that may have taken effect is sent again only if it is ``repeatable``.
         """
-        data, seconds = encode(request), self._runtime.seconds
-        deadline, pause = seconds() + self._timeout, PAUSE_SECONDS
-        repeatable, is_in_doubt = repeatable or method.is_read, False
+        data = encode(request)
+        seconds = self._runtime.seconds
+        deadline = seconds() + self._timeout
+        pause = PAUSE_SECONDS
+        repeatable = repeatable or method.is_read
+        is_in_doubt = False
         failures: dict[str, Exception] = {}
         while True:
             for _ in self.endpoints:
-                endpoint, moves, began = self.endpoint, self._moves, seconds()
+                endpoint = self.endpoint
+                moves = self._moves
+                began = seconds()
                 limit = max(PAUSE_SECONDS, min(attempt_seconds, deadline - began))
                 try:
                     return await self._attempt(endpoint, method, data, limit, repeatable)
@@ -204,7 +213,8 @@ class Channel:
         can_move: bool,
     ) -> tuple[list[bytes], CallFailed | None]:
         """Send one request, and return the messages that have come back, and the failure."""
-        ended, messages = self._runtime.future(), list[bytes]()
+        ended = self._runtime.future()
+        messages = list[bytes]()
 
         def received(message: bytes) -> None:
             messages.append(message)

@@ -29,7 +29,8 @@ _FIRST_WINDOW = 65_535
 _LARGE_BYTES = h2.FRAME_BYTES // 2
 _PREFIX = struct.Struct(">BL")
 """The beginning of each message of gRPC: whether it is compressed, and its size."""
-_DATA, _HEADERS = int(h2.Kind.DATA), int(h2.Kind.HEADERS)
+_DATA = int(h2.Kind.DATA)
+_HEADERS = int(h2.Kind.HEADERS)
 _HELLO = (
     h2.PREFACE
     + frame(h2.Kind.SETTINGS, 0, 0, h2.SETTING.pack(h2.INITIAL_WINDOW, h2.WINDOW_BYTES))
@@ -98,7 +99,9 @@ class Call:
         deadline: float = float("inf"),
         can_move: bool = True,
     ) -> None:
-        self.on_message, self.on_end, self.deadline = on_message, on_end, deadline
+        self.on_message = on_message
+        self.on_end = on_end
+        self.deadline = deadline
         self.can_move = can_move
         """Whether it can be given up, and be sent again to another member."""
         self.is_paused = False
@@ -122,7 +125,8 @@ class Connection:
         self.is_usable = False
         """Whether new calls can be sent."""
         self.is_connected = False
-        self._runtime, self._changed = runtime, Condition(runtime)
+        self._runtime = runtime
+        self._changed = Condition(runtime)
         self._calls: dict[int, Call] = {}
         self._number = -1
         self._streams_max = h2.NUMBER_MAX
@@ -165,7 +169,8 @@ class Connection:
         self.is_usable = not self._is_ending
 
     def _why_not_open(self) -> Unreachable:
-        problem, where = self._problem, self.endpoint
+        problem = self._problem
+        where = self.endpoint
         if isinstance(problem, ssl.SSLError):
             if "ALERT" in (problem.reason or ""):
                 advice = "add cert=FILE&key=FILE to the address, with a certificate that it trusts"
@@ -186,7 +191,8 @@ class Connection:
 
     def start(self, call: Call, method: str, token: str, message: bytes, is_last: bool) -> None:
         self._number = call.number = self._number + 2
-        self._calls[call.number], call.window = call, self._stream_window
+        self._calls[call.number] = call
+        call.window = self._stream_window
         if self._number >= h2.NUMBER_MAX - 2:
             self.retire()
         block = _header_block(self.endpoint, method, token)
@@ -227,7 +233,8 @@ class Connection:
 
     def retire(self) -> None:
         """Take no more calls, and close the connection after the last one."""
-        self.is_usable, self._is_ending = False, True
+        self.is_usable = False
+        self._is_ending = True
         self._close_if_idle()
 
     def close(self) -> None:
@@ -269,7 +276,8 @@ class Connection:
 
     def _check(self) -> None:
         """Send what has waited, and give the connection up if the member does not answer."""
-        self._timer, now = None, self._runtime.seconds()
+        self._timer = None
+        now = self._runtime.seconds()
         self._flush()
         due = now - BUSY_SECONDS_MAX if now < self._busy_until else now
         if late := [each for each in self._calls.values() if each.deadline <= due]:
@@ -285,7 +293,8 @@ class Connection:
     def _frame(self, call: Call) -> None:
         """Queue as much of the call's data as the windows allow."""
         while (size := min(len(call.unsent), h2.FRAME_BYTES, call.window, self._window)) > 0:
-            piece, call.unsent = call.unsent[:size], call.unsent[size:]
+            piece = call.unsent[:size]
+            call.unsent = call.unsent[size:]
             flags = h2.END_STREAM if call.is_last and not call.unsent else 0
             self._unsent.append(frame(_DATA, flags, call.number, piece))
             call.window -= size
@@ -304,11 +313,13 @@ class Connection:
     # -- receiving -------------------------------------------------------------------------------
 
     def data_received(self, data: bytes) -> None:
-        data, position = self._unread + data, 0
+        data = self._unread + data
+        position = 0
         try:
             while len(data) - position >= h2.HEAD_BYTES and self._problem is None:
                 high, low, kind, flags, number = h2.HEAD.unpack_from(data, position)
-                size, start = high << 8 | low, position + h2.HEAD_BYTES
+                size = high << 8 | low
+                start = position + h2.HEAD_BYTES
                 if size > h2.FRAME_BYTES or not (self._has_settings or kind == h2.Kind.SETTINGS):
                     raise h2.Http2Error(h2.Reason.PROTOCOL_ERROR, "it is not HTTP/2")
                 if start + size > len(data):
@@ -425,7 +436,8 @@ class Connection:
         headers = self._decoded.get(block) or self._decode(block)
         if call is None:
             return
-        code, status = headers.get("grpc-status", ""), headers.get(":status", "200")
+        code = headers.get("grpc-status", "")
+        status = headers.get(":status", "200")
         if code == "0":
             self._end(call, None)
         elif code.isdecimal():

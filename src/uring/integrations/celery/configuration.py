@@ -26,12 +26,16 @@ class Configuration(NamedTuple):
 
 
 def configure(app: Celery[Any]) -> Configuration:
-    prefix, ttl, given, shared = read_prefix(app), read_ttl(app), _client_settings(app), None
+    prefix = read_prefix(app)
+    ttl = read_ttl(app)
+    given = _client_settings(app)
+    shared = None
     if hasattr(django_settings(), "URING"):
         from uring.integrations.django import client
         from uring.integrations.django.configuration import prefixed
 
-        prefix, shared = prefixed(prefix), None if given else client
+        prefix = prefixed(prefix)
+        shared = None if given else client
     with _checked():
         own = shared or _client(**given)
     if shared is None:

@@ -59,7 +59,8 @@ class DelayedSender:
     @contextmanager
     def stopping(self) -> Iterator[None]:
         """Stop claiming tasks.  When the block exits, wait until the current tasks are sent."""
-        self._is_stopping, deadline = True, time.monotonic() + STOP_SECONDS
+        self._is_stopping = True
+        deadline = time.monotonic() + STOP_SECONDS
         if self._timers is not None:
             self._timers.stop()
         yield

@@ -15,7 +15,8 @@ from uring.core.recipes.locks import is_valid_name
 from uring.core.recipes.schedules.state import State
 
 NAME_MAX = 200
-_EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_MILLISECOND = timedelta(milliseconds=1)
 _TASK_IDS = uuid.UUID("3f0c5a52-8d0e-4b6f-9a41-6c1e7d2b9e37")
 
 
@@ -69,7 +70,8 @@ def follow_state(entry: ScheduleEntry, state: State) -> None:
     """
     entry.total_run_count = state.count
     if last_run_ms(entry) != state.begun:
-        time, zone = from_ms(state.begun), entry.default_now().tzinfo
+        time = from_ms(state.begun)
+        zone = entry.default_now().tzinfo
         # Celery takes a time without a zone for UTC.
         entry.last_run_at = time.replace(tzinfo=None) if zone is None else time.astimezone(zone)
 

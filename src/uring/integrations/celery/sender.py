@@ -59,8 +59,11 @@ class Sender:
     ) -> None:
         self._problems = problems
         self.is_stopping = self.waits_for_cluster = False
-        self._scheduler, self._send_task, self._schedules = scheduler, send, schedules
-        self._prefix, self._ttl = prefix, timedelta(seconds=ttl)
+        self._scheduler = scheduler
+        self._send_task = send
+        self._schedules = schedules
+        self._prefix = prefix
+        self._ttl = timedelta(seconds=ttl)
         self._offered: list[tuple[int, int]] | None = None
         """The identities of the entries and of their schedules."""
         self._entries: dict[str, ScheduleEntry] = {}
@@ -97,7 +100,8 @@ class Sender:
         present = list(self._scheduler.schedule.values())
         offered = [(id(each), id(each.schedule)) for each in present]
         if offered != self._offered:
-            self._offered, self._plans = offered, {}
+            self._offered = offered
+            self._plans = {}
             self._entries = {entries.name_of(self._prefix, each): each for each in present}
             self._timetables = {
                 name: entries.timetable_of(it) for name, it in self._entries.items()
@@ -108,14 +112,16 @@ class Sender:
     # -- when to act -----------------------------------------------------------------------------
 
     def _plan(self, name: str) -> _Plan:
-        plan, stored = self._plans.get(name), self._schedules.stored(name)
+        plan = self._plans.get(name)
+        stored = self._schedules.stored(name)
         if plan is None or plan.stored != stored:
             plan = self._plans[name] = _Plan(stored, self._time_to_act(name, stored, plan is None))
         return plan
 
     def _time_to_act(self, name: str, stored: Stored, is_first_look: bool) -> datetime:
         """Waits count from now, because the clocks of the beats may differ."""
-        state, now = stored.state, self._now()
+        state = stored.state
+        now = self._now()
         if state is None or not self._is_adopted(name, state):
             return now
         entries.follow_state(self._entries[name], state)  # also for the case that it is deleted
@@ -149,7 +155,9 @@ class Sender:
     # -- what to do ------------------------------------------------------------------------------
 
     def _attend(self, name: str, stored: Stored) -> None:
-        entry, timetable, state = self._entries[name], self._timetables[name], stored.state
+        entry = self._entries[name]
+        timetable = self._timetables[name]
+        state = stored.state
         now = to_ms(self._now())
         if state is None:
             new = State(timetable, next=now, begun=last_run_ms(entry), external=True)

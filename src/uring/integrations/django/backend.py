@@ -37,12 +37,14 @@ def check_alias(using: str) -> None:
 
 
 class DjangoConnection(Connection):
-    fence_table, outbox_table = "uring_fence", "uring_outbox"
+    fence_table = "uring_fence"
+    outbox_table = "uring_outbox"
     IntegrityError = IntegrityError
     TransactionError = TransactionManagementError
 
     def __init__(self, using: str) -> None:
-        self._using, self._connection = using, connections[using]
+        self._using = using
+        self._connection = connections[using]
         self._commits = not self._connection.in_atomic_block  # that of a TestCase never does
         self.vendor = self._connection.vendor
         self.sequence_advice = (

@@ -35,7 +35,8 @@ class _Context(Context):
         if self._own is _UNREAD:
             given = client_configuration()
             self._configure(given._replace(follows_tests=True))
-            self.timeout, client._core._limits = given.timeout, given.limits
+            self.timeout = given.timeout
+            client._core._limits = given.limits
 
     def _new_state(self, loop: Hashable) -> LoopState:
         self.read_settings()

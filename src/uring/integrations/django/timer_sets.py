@@ -78,7 +78,8 @@ class TimerSet(Generic[Data]):
         Inside a transaction, the change takes effect on commit, and this method returns None.
         Otherwise, it takes effect immediately, and this method returns the timer.
         """
-        timers, given = self._timers, self._for_client(options)
+        timers = self._timers
+        given = self._for_client(options)
         rows = rows_to_set(timers, name, given)
         return change_set(timers.name, self.using, rows, partial(timers.set, name, **given))
 

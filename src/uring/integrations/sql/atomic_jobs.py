@@ -78,7 +78,9 @@ class AtomicJob:
         return is_conflict(error) or (phase_of(self.run) == "committing" and is_outage(error))
 
     def _call_once(self, job: Callable[[], object]) -> Any:
-        backend, connection, run = self.backend, self.connection, self.run
+        backend = self.backend
+        connection = self.connection
+        run = self.run
         record = partial(self._fences.record_run, self._key, run.id, run.token)
         while True:
             require_held(run)
@@ -103,7 +105,8 @@ class AtomicJob:
 
     @contextmanager
     def _unless_superseded(self) -> Iterator[None]:
-        run, connection = self.run, self.connection
+        run = self.run
+        connection = self.connection
         if run.timer is None or self.is_local or not has_table(connection, connection.outbox_table):
             yield
             return

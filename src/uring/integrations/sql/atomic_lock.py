@@ -42,7 +42,8 @@ def fenced_lock(
     # Otherwise the holder could wait for a pool whose connections all wait for the lock.
     connection.driver()
     deadline = monotonic() + (math.inf if wait is None else wait)
-    left, row_seconds = wait, ROW_SECONDS
+    left = wait
+    row_seconds = ROW_SECONDS
     while True:
         with _turn(backend, make_lock(left)) as lock, ExitStack() as block:
             seconds = max(0.0, min(row_seconds, deadline - monotonic()))

@@ -30,7 +30,8 @@ from uring.integrations.sql.backend import (
 from uring.integrations.sql.database_errors import is_conflict
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 
-LOCK, RUN = "lock", "run"
+LOCK = "lock"
+RUN = "run"
 HOOKS = "hook"
 """The ``kind`` of a row whose run has committed but has not finished its ``on_commit`` hooks.  The
 row keeps the same digest when its kind changes.

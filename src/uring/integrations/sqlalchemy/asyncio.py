@@ -174,7 +174,8 @@ class AsyncDatabase:
         :param witness: If True, a small helper process releases the lock as soon as this process
             dies.
         """
-        block, locked = ExitStack(), self._core.lock(session, name, wait, ttl, witness)
+        block = ExitStack()
+        locked = self._core.lock(session, name, wait, ttl, witness)
         lock = await greenlet_spawn(block.enter_context, locked)
         try:
             yield lock
@@ -259,7 +260,9 @@ class AsyncTimerSet(Generic[Data]):
     """
 
     def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers[Data]]) -> None:
-        self._jobs, self._core, self._make_timers = jobs, jobs.core, make_timers
+        self._jobs = jobs
+        self._core = jobs.core
+        self._make_timers = make_timers
         self.name = make_timers().name
 
     async def set(

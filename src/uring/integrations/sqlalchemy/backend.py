@@ -42,13 +42,16 @@ class SessionConnection(Connection):
     def __init__(self, session: Session, schema: str | None, *, is_of_job: bool = False) -> None:
         self._arguments = bind_arguments(session)
         self.bind = bind = session.get_bind(**self._arguments)
-        self._session, self._is_of_job, self.vendor = session, is_of_job, bind.dialect.name
+        self._session = session
+        self._is_of_job = is_of_job
+        self.vendor = bind.dialect.name
         if self.vendor not in VENDORS:
             raise InvalidRequestError(f"uring needs PostgreSQL or SQLite, not {self.vendor}")
         translated = bind.get_execution_options().get("schema_translate_map") or {}
         schema = translated.get(schema, schema)
         place = f"{bind.dialect.identifier_preparer.quote_schema(schema)}." if schema else ""
-        self.fence_table, self.outbox_table = place + FENCE, place + OUTBOX
+        self.fence_table = place + FENCE
+        self.outbox_table = place + OUTBOX
 
     def execute(self, statement: str, **parameters: object) -> list[Any]:
         result = self._run(statement, parameters)
@@ -109,8 +112,10 @@ class SessionBackend(Backend):
         self.given_sessions = sessions
         self.flask = FlaskApplication()
         self.flask.remember()
-        self.context, self.schema = context, schema
-        self._prefix, self._keep_days = prefix, keep_days
+        self.context = context
+        self.schema = schema
+        self._prefix = prefix
+        self._keep_days = keep_days
 
     @property
     def prefix(self) -> str:

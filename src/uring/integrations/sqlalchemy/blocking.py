@@ -250,7 +250,9 @@ class TimerSet(Generic[Data]):
     """
 
     def __init__(self, jobs: Jobs, make_timers: Callable[[], Timers[Data]]) -> None:
-        self._jobs, self._core, self._make_timers = jobs, jobs.core, make_timers
+        self._jobs = jobs
+        self._core = jobs.core
+        self._make_timers = make_timers
         self.name = make_timers().name
 
     def set(

@@ -37,8 +37,12 @@ class CommitHooks:
     def _on_end(self, session: Session, transaction: SessionTransaction) -> None:
         if transaction.parent is not None:
             return
-        hooks, connection, is_committed = self._hooks, self._connection, self._is_committed
-        self._hooks, self._connection, self._is_committed = {}, None, False
+        hooks = self._hooks
+        connection = self._connection
+        is_committed = self._is_committed
+        self._hooks = {}
+        self._connection = None
+        self._is_committed = False
         # A session can join the transaction of a connection, which may yet be rolled back.
         if not is_committed or connection is None or connection.in_transaction():
             return

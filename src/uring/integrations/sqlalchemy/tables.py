@@ -16,7 +16,8 @@ from sqlalchemy import (
     UniqueConstraint,
 )
 
-FENCE, OUTBOX = "uring_fence", "uring_outbox"
+FENCE = "uring_fence"
+OUTBOX = "uring_outbox"
 
 
 def add_tables(metadata: MetaData) -> None:

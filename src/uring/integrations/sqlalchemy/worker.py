@@ -91,4 +91,6 @@ class Worker:
                 for outbox in self._jobs.core.outboxes:
                     await outbox.stop_relay()
             finally:
-                self._services, self._is_running, self._is_stopping = [], False, False
+                self._services = []
+                self._is_running = False
+                self._is_stopping = False

@@ -87,7 +87,8 @@ class Archive:
 
     def begin(self) -> Draft:
         """Begin a backup.  Raises ArchiveError if one of the last size would not fit."""
-        kept, path = self.kept(), self.path / f".{self._prefix}partial"
+        kept = self.kept()
+        path = self.path / f".{self._prefix}partial"
         path.unlink(missing_ok=True)
         self.check_room(kept[-1].bytes if kept else 0)
         try:
@@ -106,7 +107,8 @@ class Archive:
 
         Raises ArchiveError, BackupDamaged, OSError.
         """
-        manifest, kept = draft.verified(), self.kept()
+        manifest = draft.verified()
+        kept = self.kept()
         newest = max((each.index for each in kept), default=0)
         if manifest.index < newest:
             # It would replace a better backup in the long run.
@@ -114,7 +116,8 @@ class Archive:
                 f"this node is still catching up: it has applied entry {manifest.index}, and its "
                 f"last backup has entry {newest}"
             )
-        stamp, size = time.strftime(_STAMP, time.gmtime(manifest.taken)), draft.file.tell()
+        stamp = time.strftime(_STAMP, time.gmtime(manifest.taken))
+        size = draft.file.tell()
         name = f"{self._prefix}{stamp}-{manifest.index}.backup"
         draft.keep_as(self.path / name)
         others = [each.name for each in kept if each.name != name]

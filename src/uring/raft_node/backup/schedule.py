@@ -126,7 +126,8 @@ class PeriodicBackups:
         return self.context.facts().get("wall_time", 0.0)
 
     def _check(self) -> None:
-        cluster, now = self.context.directory.identity.cluster_id, self.context.clock.seconds()
+        cluster = self.context.directory.identity.cluster_id
+        now = self.context.clock.seconds()
         if not cluster or not self.context.directory.state.applied_index:  # it is still joining
             self._since = now
             return
@@ -141,7 +142,8 @@ class PeriodicBackups:
         if self._is_stopped:
             return
         if result is None:
-            self._failure, self._backoff = None, CHECK_SECONDS
+            self._failure = None
+            self._backoff = CHECK_SECONDS
         else:
             hangs = isinstance(result.value, CancelledError | defer.TimeoutError)
             self._failure = _HANGS if hangs else result.getErrorMessage() or repr(result.value)
@@ -193,7 +195,8 @@ class PeriodicBackups:
         began = self.context.clock.seconds()
         draft = await self._in_thread(archive.begin)
         try:
-            source, size = self.begin_backup(), 0
+            source = self.begin_backup()
+            size = 0
             source.on_abort = self._abort
             try:
                 while piece := await self._next_piece(source):

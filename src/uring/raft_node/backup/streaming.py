@@ -64,7 +64,8 @@ class Backup:
 
     def _read(self) -> Iterator[bytes]:
         """Yield the pieces of the file.  Runs in a thread."""
-        checksum, size = hashlib.sha256(), 0
+        checksum = hashlib.sha256()
+        size = 0
 
         def hashed(piece: bytes) -> bytes:
             nonlocal size
@@ -114,7 +115,8 @@ class Backups:
 
     def begin(self) -> Backup:
         """Begin a backup of the applied state.  Raises Unavailable."""
-        context, state = self.context, self.context.directory.state
+        context = self.context
+        state = self.context.directory.state
         if context.id not in context.members:
             raise Unavailable(f"node {context.id} is not a member of a cluster")
         now = context.clock.seconds()

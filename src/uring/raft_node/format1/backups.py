@@ -69,7 +69,8 @@ def _records(
         while end < len(chunk):
             key_size, value_size = _LENGTHS.unpack_from(chunk, end)
             start = end + _LENGTHS.size
-            key, end = chunk[start : start + key_size], start + key_size + value_size
+            key = chunk[start : start + key_size]
+            end = start + key_size + value_size
             if key.startswith(RECORD):
                 yield key[len(RECORD) :], chunk[start + key_size : end]
         progress(len(chunk))

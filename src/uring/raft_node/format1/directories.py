@@ -184,7 +184,8 @@ def _require_only_member(path: Path, old: OldDirectory) -> None:
 
 
 def _write(path: Path, old: OldDirectory, journal_bytes: int) -> None:
-    identity, covered = old.identity, Covered()
+    identity = old.identity
+    covered = Covered()
     if old.last_index:
         own = MemberRecord(
             old.members.get(identity.node_id, MemberRecord("")).address, identity.instance_id

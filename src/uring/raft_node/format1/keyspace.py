@@ -18,7 +18,8 @@ from uring.raft_node.store.records import DATA
 _LEASES_MAX = 100_000
 _TTL_MS = range(1000, 30 * 24 * 3600 * 1000 + 1)
 _LEASED = 1 << 63
-_PAIR, _TRIPLE = struct.Struct(">QQ"), struct.Struct(">QQQ")
+_PAIR = struct.Struct(">QQ")
+_TRIPLE = struct.Struct(">QQQ")
 
 
 @frozen
@@ -146,8 +147,10 @@ def _converted(record: bytes) -> bytes:
     value.  It does not count the changes of a key, so the version is the lowest possible one.
     """
     created, modified = _PAIR.unpack_from(record)
-    start, lease = _PAIR.size, 0
+    start = _PAIR.size
+    lease = 0
     if created & _LEASED:
         created -= _LEASED
-        start, lease = _TRIPLE.size, _TRIPLE.unpack_from(record)[2]
+        start = _TRIPLE.size
+        lease = _TRIPLE.unpack_from(record)[2]
     return make_record(created, modified, 1 + (created != modified), record[start:], lease)

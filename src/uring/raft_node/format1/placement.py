@@ -26,7 +26,8 @@ def assign(definition: Definition, before: Owners, nodes: tuple[Node, ...]) -> O
     """Return the assignment after the nodes of ``definition`` have been replaced by ``nodes``."""
     if definition.strategy == "continuous":
         return contiguous(definition.size, nodes)
-    targets, counts = before[:], count_vnodes(before)
+    targets = before[:]
+    counts = count_vnodes(before)
     loads = {node.slot: counts[node.slot] for node in definition.nodes}
     shares = [NodeShare(node.slot, node.weight, node.zone) for node in nodes]
     rearrange(targets, loads, shares, definition.replicas, _search)
@@ -75,9 +76,11 @@ def _most_without_clash(vnodes: Sequence[int], size: int, replicas: int) -> int:
     for place, first in enumerate(vnodes):
         if first - vnodes[0] >= replicas:
             break
-        count, last = 1, first
+        count = 1
+        last = first
         for vnode in vnodes[place + 1 :]:
             if vnode - last >= replicas and vnode - first <= size - replicas:
-                count, last = count + 1, vnode
+                count += 1
+                last = vnode
         most = max(most, count)
     return most

@@ -30,14 +30,18 @@ from uring.raft_node.store.leveldb import LevelDB, Readable, open_cursor, read, 
 from uring.raft_node.store.leveldb_binding import plyvel
 from uring.raft_node.store.manifest import find_torn_record
 
-LOG, STATE, STATE_NEW, STATE_OLD = "log", "state", "state.new", "state.old"
+LOG = "log"
+STATE = "state"
+STATE_NEW = "state.new"
+STATE_OLD = "state.old"
 RECORD = b"\x02"
 """The first byte of the keys of replicated records in the state, and of entries in the log."""
 
 _END = b"\x03"
 _INSTALLED = b"\x00installed"
 _MEMBER = struct.Struct(">QI")
-_CHANGE_HEAD, _CHANGE_STEP = struct.Struct(">BBH"), struct.Struct(">BQ")
+_CHANGE_HEAD = struct.Struct(">BBH")
+_CHANGE_STEP = struct.Struct(">BQ")
 
 
 class _ChangeContext(Struct, array_like=True):
@@ -49,7 +53,8 @@ class OldDirectory:
     """The contents of a directory, as the old program would see them at its next start."""
 
     def __init__(self, log: Readable, state: Readable) -> None:
-        self._log, self._state = log, state
+        self._log = log
+        self._state = state
         for db in (log, state):
             if _fields(db, b"\x00format", ">I") != (1,):
                 raise StoreDamaged("the format record is missing or wrong")
@@ -67,7 +72,8 @@ class OldDirectory:
         self.last_index: int = self._applied[0]
         self.last_term: int = self._applied[1]
         for entry in self.entries():
-            self.last_index, self.last_term = entry.index, entry.term
+            self.last_index = entry.index
+            self.last_term = entry.term
             if entry.kind is not EntryKind.NORMAL and entry.data:
                 _change_members(self.members, entry)
         commit = (_fields(log, b"\x01hard", ">QQQ") or (0, 0, 0))[2]
@@ -198,7 +204,8 @@ def _decode_entry(record: bytes) -> Entry:
 
 
 def _decode_members(content: bytes) -> dict[int, MemberRecord]:
-    members, offset = {}, 0
+    members = {}
+    offset = 0
     while offset < len(content):
         node_id, size = _MEMBER.unpack_from(content, offset)
         offset += _MEMBER.size + size

@@ -20,7 +20,8 @@ from uring.core.ring.transfers import Limits
 from uring.raft_node.format1.keyspace import Keyspace
 from uring.raft_node.store.failures import StoreDamaged
 
-_PAGE_VNODES_MIN, _PAGES_MAX = 64, 16_384
+_PAGE_VNODES_MIN = 64
+_PAGES_MAX = 16_384
 _DEFAULT_LIMITS = Limits(per_node=4, in_all=64)
 
 
@@ -149,7 +150,8 @@ def store(ring: Ring, keyspace: Keyspace) -> None:
         keyspace.create(put.key, put.value or b"", keyspace.revision, put.lease)
     names = {node.slot: node.name for node in ring.all_nodes}
     for vnode, each in ring.transfers.items():
-        source, target = names[each.source], names[each.target]
+        source = names[each.source]
+        target = names[each.target]
         value = msgspec.msgpack.encode(transfers.Transfer(source, target, keyspace.revision))
         name = transfers.PREFIX + b"%d" % vnode
         keyspace.create(name, value, each.began, ring.workers[source].lease)

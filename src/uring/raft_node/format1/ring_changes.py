@@ -38,12 +38,15 @@ _REPLICAS_MAX = 16
 _NODES_MAX = 1024
 _WEIGHT_MAX = 65_535
 _TRANSFERS_MAX = 1024
-_NAME_BYTES_MAX, _INSTANCE_BYTES_MAX, _ADDRESS_BYTES_MAX = 255, 64, 300
+_NAME_BYTES_MAX = 255
+_INSTANCE_BYTES_MAX = 64
+_ADDRESS_BYTES_MAX = 300
 
 
 def create(keyspace: Keyspace, command: SetSize) -> Ring | None:
     """Return a new ring, None if the command is refused."""
-    size, replicas = command.size, command.replicas
+    size = command.size
+    replicas = command.replicas
     if not (1 <= size <= _SIZE_MAX and 1 <= replicas <= min(size, _REPLICAS_MAX)):
         return None
     keyspace.revision += 1
@@ -59,7 +62,8 @@ class _Plan:
     """Ranges of vnodes that move: first vnode, last vnode + 1, slots from and to."""
 
     def digest(self) -> str:
-        found, loads = hashlib.blake2b(digest_size=8), count_vnodes(self.targets)
+        found = hashlib.blake2b(digest_size=8)
+        loads = count_vnodes(self.targets)
         for node in self.nodes:
             line = f"{node.slot} {node.weight} {loads[node.slot]} {node.zone} {node.name}\n"
             found.update(line.encode())
@@ -102,7 +106,9 @@ class RingChanges:
                 self._commit(plan)
 
     def _plan(self, change: RingChange) -> _Plan:
-        ring, weights, zones = self._ring, dict(change.weights), dict(change.zones)
+        ring = self._ring
+        weights = dict(change.weights)
+        zones = dict(change.zones)
         nodes = [
             replace(
                 node,
@@ -123,11 +129,13 @@ class RingChanges:
         return _Plan(tuple(nodes), targets, moves)
 
     def _commit(self, plan: _Plan) -> None:
-        ring, staying = self._ring, {node.slot for node in plan.nodes}
+        ring = self._ring
+        staying = {node.slot for node in plan.nodes}
         before = (*ring.definition.leaving, *ring.definition.nodes)
         leaving = tuple(node for node in before if node.slot not in staying)
         self._keyspace.revision += 1
-        ring.revision, ring.targets = self._keyspace.revision, plan.targets
+        ring.revision = self._keyspace.revision
+        ring.targets = plan.targets
         ring.definition = replace(ring.definition, nodes=plan.nodes, leaving=leaving)
         # A vnode stays with its owner only if both nodes are workers.
         workers = {node.slot for node in ring.all_nodes if node.name in ring.workers}
@@ -163,7 +171,9 @@ class RingChanges:
         return self._ring.named(next(names, None)) if lease in self._keyspace.leases else None
 
     def _join(self, command: JoinRing) -> None:
-        ring, keyspace, name = self._ring, self._keyspace, command.node
+        ring = self._ring
+        keyspace = self._keyspace
+        name = command.node
         earlier = self._running(name)
         change = RingChange(add=(NewNode(name, command.weight, command.zone),))
         is_new = all(node.name != name for node in ring.definition.nodes)
@@ -187,7 +197,8 @@ class RingChanges:
 
     def lease_ends(self, lease: int) -> None:
         """Cancel the transfers of the worker that holds ``lease``, if there is one."""
-        node, ring = self._holder(lease), self._ring
+        node = self._holder(lease)
+        ring = self._ring
         if node is not None:
             self._keyspace.revision += 1
             ring.transfers = {
@@ -199,7 +210,9 @@ class RingChanges:
     # -- hand-offs ---------------------------------------------------------------------------------
 
     def _begin(self, command: BeginHandoff) -> None:
-        ring, vnode, source = self._ring, command.vnode, self._holder(command.lease)
+        ring = self._ring
+        vnode = command.vnode
+        source = self._holder(command.lease)
         if source is None or ring.pending.get(vnode) != source.slot or vnode in ring.transfers:
             return
         target = next(node for node in ring.all_nodes if node.slot == ring.targets[vnode])
@@ -216,7 +229,8 @@ class RingChanges:
             ring.transfers[vnode] = Transfer(source.slot, target.slot, self._keyspace.revision)
 
     def _end(self, command: FinishHandoff | CancelHandoff) -> None:
-        ring, source = self._ring, self._holder(command.lease)
+        ring = self._ring
+        source = self._holder(command.lease)
         transfer = ring.transfers.get(command.vnode)
         if source is None or transfer is None:
             return

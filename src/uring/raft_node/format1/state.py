@@ -63,7 +63,8 @@ def write_directory(
                 state.apply(entry)
         state.store()
         db.put(COVERED, encode(COVERED, covered))
-        place, hard_state = (covered.index, covered.term), HardState(covered.term, 0, covered.index)
+        place = (covered.index, covered.term)
+        hard_state = HardState(covered.term, 0, covered.index)
         checkpoint = Checkpoint(hard_state=hard_state, boundary=place, last=covered.index)
         complete(db, identity, checkpoint, place)
     finally:

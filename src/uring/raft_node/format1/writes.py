@@ -34,7 +34,8 @@ _OPERATORS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operat
 _TARGETS = {"revision": "mod_revision", "created": "create_revision", "lease": "lease"}
 
 _IDEMPOTENCY_KEY_BYTES_MAX = 255
-_RESULTS_MAX, _RESULTS_BYTES_MAX = 65_536, 16 << 20
+_RESULTS_MAX = 65_536
+_RESULTS_BYTES_MAX = 16 << 20
 _RESULT_HEAD_BYTES = 25
 _UNKNOWN_COMMAND = bytes(16)
 
@@ -170,7 +171,8 @@ class IdempotencyKeys:
 
         A result is found by the hash of its command, which format 1 encodes differently.
         """
-        records, size = self._keyspace.records, 0
+        records = self._keyspace.records
+        size = 0
         for place, name in enumerate(self._order):
             record = place.to_bytes(8) + _UNKNOWN_COMMAND
             records.put(name, record)

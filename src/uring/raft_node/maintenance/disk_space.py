@@ -89,7 +89,8 @@ class DiskSpace:
 
     def _check_quota(self, factor: float) -> str:
         """If the keys exceed the quota, release space and return the problem."""
-        quota, database = self.context.settings.quota, self.context.directory.state.database
+        quota = self.context.settings.quota
+        database = self.context.directory.state.database
         sizes = (database.size(DATA + each, DATA + after(each)) for each in (CLIENT, SYSTEM))
         if not quota or sum(sizes) * factor <= quota:
             return ""

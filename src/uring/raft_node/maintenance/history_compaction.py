@@ -97,18 +97,22 @@ class HistoryCompaction:
 
     def tick(self, is_leading: bool) -> None:
         """Note the revision.  As the leader, propose a compaction if one is due."""
-        context, state = self.context, self.context.directory.state
+        context = self.context
+        state = self.context.directory.state
         if context.installing:
             return
-        now, (revision, size) = context.clock.seconds(), history.present(state)
+        now = context.clock.seconds()
+        (revision, size) = history.present(state)
         self._times.note(now, revision)
         if self._is_busy or not is_leading:
             return
-        floor, retention = history.floor(state), self._retention(now)
+        floor = history.floor(state)
+        retention = self._retention(now)
         if floor == self._before[0]:
             size -= self._before[1]
         if retention.is_exceeded(floor, revision - floor, size):
-            propose, guard = partial(self._propose, floor, retention), context.runner.guard
+            propose = partial(self._propose, floor, retention)
+            guard = context.runner.guard
             self._is_busy = self.queries.read(
                 retention.next_floor, lambda result: guard(partial(propose, result))
             )
@@ -117,8 +121,10 @@ class HistoryCompaction:
         settings = self.context.settings
         if now - self._disk_checked >= DISK_CHECK_SECONDS:
             share = min(maxsize, DISK_SHARE * self.spare_bytes())
-            self._disk_cap, self._disk_checked = max(NEWEST_BYTES, int(share)), now
-        revisions, size = settings.history_entries, settings.history_bytes
+            self._disk_cap = max(NEWEST_BYTES, int(share))
+            self._disk_checked = now
+        revisions = settings.history_entries
+        size = settings.history_bytes
         cap = min(size or HISTORY_CAP_BYTES, self._disk_cap)
         return Retention(
             newest=(revisions or NEWEST_REVISIONS, min(size or NEWEST_BYTES, cap)),
@@ -140,7 +146,8 @@ class HistoryCompaction:
 
     def _warn_of_cap(self, cap: int, dropped: int) -> None:
         """Warn if the cap, and not a limit of the operator, has cut the history short."""
-        context, now = self.context, self.context.clock.seconds()
+        context = self.context
+        now = self.context.clock.seconds()
         if context.installing or cap == context.settings.history_bytes:
             return
         kept = history.present(context.directory.state)[1] - dropped

@@ -129,7 +129,8 @@ class LeaseExpiry:
         if self._now < self._paused_until or (self._now < self._room_until and not self.has_room()):
             return
         expired: list[Expire] = []
-        keys, term = 0, term_of_ends(self._term, self.cluster_version())
+        keys = 0
+        term = term_of_ends(self._term, self.cluster_version())
         for _ in range(VISITED_EACH_TICK):
             if not self._is_due():
                 break

@@ -55,7 +55,8 @@ class LeaseEndings:
         for each in list(self._waiting):
             keys = sum(map(self._keys_left, each.results))
             if keys and keys < each.keys:
-                each.keys, each.deadline = keys, now + self.timeout
+                each.keys = keys
+                each.deadline = now + self.timeout
             elif not keys or each.deadline <= now:
                 self._waiting.remove(each)
                 self._answer(each, self._keys_left)

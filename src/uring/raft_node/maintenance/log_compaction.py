@@ -66,7 +66,8 @@ class Compaction:
         ``is_heavy`` tells that clients have just waited for a heavy entry.
         """
         context = self.context
-        log, state = context.directory.log, context.directory.state
+        log = context.directory.log
+        state = context.directory.state
         self._write_if_needed(is_heavy)
         entries = state.applied_index - state.synced_index
         if (
@@ -91,13 +92,15 @@ class Compaction:
                 self._free_files()
 
     def _free_files(self) -> None:
-        context, failed = self.context, "the files of the database could not be listed"
+        context = self.context
+        failed = "the files of the database could not be listed"
         job = context.directory.state.free_files()
         context.runner.run_in_thread(context.background, job, failed, job.done)
 
     def _write_if_needed(self, is_heavy: bool = False) -> None:
         """Write the pending changes, not in the background thread, where a flush takes seconds."""
-        context, state = self.context, self.context.directory.state
+        context = self.context
+        state = self.context.directory.state
         if self._is_writing or context.installing or not (state.wants_write or state.is_behind):
             return
         self._is_writing = True
@@ -138,7 +141,8 @@ class Compaction:
         """Tell whether the next write of the log must wait.  Ask again at every turn."""
         if self._throttled is None:
             return False
-        journal, now = self.context.directory.log.journal, self.context.clock.seconds()
+        journal = self.context.directory.log.journal
+        now = self.context.clock.seconds()
         before, since = self._throttled
         used_share = (journal.used - before) / (journal.file.size // 4)
         return bool(used_share > (now - since) / THROTTLE_SECONDS)
@@ -150,13 +154,15 @@ class Compaction:
             self._waiting.append(then)
         if self._is_busy or context.installing:
             return
-        self._is_busy, self._flushed_steps = True, context.state_machine.work.steps
+        self._is_busy = True
+        self._flushed_steps = context.state_machine.work.steps
         waiting, self._waiting = self._waiting, []
         job = context.directory.state.sync(*self._boundaries())
 
         def done() -> None:
             job.done()
-            self._is_busy, self._merge_checks = False, MERGE_CHECKS
+            self._is_busy = False
+            self._merge_checks = MERGE_CHECKS
             if self._waiting:
                 self.flush()  # before other long jobs, as the log may wait for it
             self._delete_old_changes()
@@ -197,7 +203,8 @@ class Compaction:
 
     def _delete_old_changes(self) -> None:
         """Delete all changes that were compacted, also those that were left by a crash."""
-        context, state = self.context, self.context.directory.state
+        context = self.context
+        state = self.context.directory.state
         if not context.installing:
             job = state.delete_range(*compacted_keys(state))
             context.runner.run_in_thread(
@@ -207,12 +214,14 @@ class Compaction:
     def _boundaries(self) -> tuple[int, int]:
         """Return the arguments of :meth:`uring.raft_node.store.log.LogStore.flush`."""
         context = self.context
-        log, state = context.directory.log, context.directory.state
+        log = context.directory.log
+        state = context.directory.state
         # The state may be ahead of the Raft core, which still reads the entries in between.
         applied = min(state.applied_index, context.raft.applied)
         boundary = max(0, applied - context.settings.trailing_entries)
         stored = min(applied, max(boundary, log.trailing(STORED_BYTES)))
         if log.database.size(ENTRY, ENTRY_END) < HELD_BYTES:
             held = self.transfers.held_from(context.clock.seconds())
-            boundary, stored = min(boundary, held), min(stored, held)
+            boundary = min(boundary, held)
+            stored = min(stored, held)
         return boundary, stored

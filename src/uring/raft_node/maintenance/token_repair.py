@@ -24,7 +24,8 @@ class TokenRepair:
     """The revision of the last damaged value that was logged."""
 
     def tick(self, is_leading: bool) -> None:
-        access, log = self.context.access, self.context.log
+        access = self.context.access
+        log = self.context.log
         if not access.is_damaged:
             return
         if self._reported != access.revision:

@@ -87,12 +87,14 @@ class Admission:
         would be refused are closed.  This must run after a configuration change is applied, before
         another message is stepped.
         """
-        context, members = self.context, self.context.members
+        context = self.context
+        members = self.context.members
         for node_id, member in members.items():
             if self.announced.get(node_id) == self._recorded.get(node_id):
                 self.announced[node_id] = member  # not newer than the log
         self._recorded.update(members)
-        own, identity = members.get(context.id), context.directory.identity
+        own = members.get(context.id)
+        identity = context.directory.identity
         context.raft.may_campaign = own is not None and own.instance == identity.instance_id
         self.unproven = {
             node_id
@@ -125,7 +127,8 @@ class Admission:
 
     def how_to_join(self) -> str:
         """Return what to do about this node, which has never been in a cluster."""
-        context, problems = self.context, self.context.mesh.problems()
+        context = self.context
+        problems = self.context.mesh.problems()
         if any(each["code"] == "instance" and each["by"] == "there" for each in problems):
             return f"{other_data_directory(context.id)}; otherwise stop it, and mount its disk"
         add = (
@@ -153,7 +156,8 @@ class Admission:
             self._announce(hello.node_id, member)
 
     def _announce(self, node_id: int, member: MemberRecord) -> None:
-        context, leader = self.context, self.context.raft.leader_id
+        context = self.context
+        leader = self.context.raft.leader_id
         if leader and leader != context.id and context.members.get(node_id) != member:
             announce = Announce(
                 to=leader,

@@ -120,11 +120,13 @@ class Bootstrap:
             is_free = not answer.cluster_id
             final = "" if is_free else f"belongs to cluster {answer.cluster_id.hex()}"
         elif isinstance(answer, HelloRefused):
-            is_free, final = answer.code == "self", _FINAL.get(answer.code, "")
+            is_free = answer.code == "self"
+            final = _FINAL.get(answer.code, "")
         else:
             # A proxy closes connections for a process that does not run without a word.
             nobody = error.ConnectionRefusedError | error.ConnectionDone
-            is_free, final = isinstance(answer.value, nobody) and not self.waits_for_all, ""
+            is_free = isinstance(answer.value, nobody) and not self.waits_for_all
+            final = ""
         if final:
             code = answer.code if isinstance(answer, HelloRefused) else ""
             self._refuse(f"{address} {final}", _REMEDIES.get(code, ""))

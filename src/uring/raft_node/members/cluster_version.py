@@ -99,7 +99,9 @@ class ClusterVersion:
 
     def propose_increase(self) -> None:
         """As the leader, raise the cluster version if all members support a higher one."""
-        context, raft, conf = self.context, self.context.raft, self.context.raft.conf_state
+        context = self.context
+        raft = self.context.raft
+        conf = self.context.raft.conf_state
         own = context.members.get(context.id)
         if self.current >= self.supported or raft.conf_change_pending or conf.voters_outgoing:
             return

@@ -135,7 +135,8 @@ class MembershipChanges:
             return  # the next tick advances it
         call = Call(request.idempotency_key, request.stamp) if request.stamp else None
         change = self._new(action, request.node_id, request.address, call, request.age / 1e6)
-        change.asked_by, change.confirm = request.from_, request.confirm
+        change.asked_by = request.from_
+        change.confirm = request.confirm
         if late := self._late_copy(change):
             self._finish(change, late)
         elif any(each.undoes(change) and each.deadline > change.deadline for each in self._recent):
@@ -172,7 +173,8 @@ class MembershipChanges:
         # Other nodes repeat their requests to the new leader.
         self._pending = {key: each for key, each in self._pending.items() if each.waiting}
         for change in self._pending.values():
-            change.asked_by, change.proposed = 0, min(change.proposed, 0.0)
+            change.asked_by = 0
+            change.proposed = min(change.proposed, 0.0)
         self.tick()
 
     def tick(self) -> None:
@@ -265,7 +267,8 @@ class MembershipChanges:
 
     def _late_copy(self, change: PendingChange) -> UringError | None:
         """Return why a change must not begin, if it would be a second effect of its call."""
-        context, call = self.context, change.call
+        context = self.context
+        call = change.call
         if change.action == "transfer":
             has_begun = context.raft.leader_id == change.node_id
         else:
@@ -311,7 +314,8 @@ class MembershipChanges:
             if problem is not None:
                 self._finish(change, problem)
             return
-        leader, now = context.raft.leader_id, context.clock.seconds()
+        leader = context.raft.leader_id
+        now = context.clock.seconds()
         if not change.asked_by and leader and now - change.proposed >= REPEAT_SECONDS:
             change.proposed = now
             request = AdminRequest(
@@ -427,7 +431,8 @@ class MembershipChanges:
         A learner has caught up if it gets the entries of a round within an election time-out.
         Under load, it never has all entries that are committed at the moment.
         """
-        raft, members = self.context.raft, self.context.members
+        raft = self.context.raft
+        members = self.context.members
         now = self.context.clock.seconds()
         if now - self._round[0] >= self.context.settings.election:
             self._round = now, raft.commit
@@ -446,7 +451,8 @@ class MembershipChanges:
         learners = raft.conf_state.learners
         progress = raft.status().progress if learners else {}
         for node_id in learners:
-            member, follower = members[node_id], progress[node_id]
+            member = members[node_id]
+            follower = progress[node_id]
             if member.instance and follower.recent_active and follower.match >= self._round[1]:
                 self._propose(node_id, ConfChangeKind.ADD_NODE, member)
                 return
@@ -461,7 +467,8 @@ class MembershipChanges:
 
     def successor(self) -> int:
         """Return the connected voter with the longest log, or 0."""
-        context, raft = self.context, self.context.raft
+        context = self.context
+        raft = self.context.raft
         if not raft.is_leader:
             return 0
         progress = raft.status().progress

@@ -117,8 +117,10 @@ class HealthReports:
         faults = self.context.faults.keys()
         if now - self._sent < EVERY_SECONDS and faults == self._faults:
             return
-        self._sent, self._faults = now, set(faults)
-        members, reports = self.context.members, self._reports(now)
+        self._sent = now
+        self._faults = set(faults)
+        members = self.context.members
+        reports = self._reports(now)
         body = _ENCODER.encode(reports[self.context.id].health)
         self._received = {peer: last for peer, last in self._received.items() if peer in members}
         self.timeline.sweep(now, {node_id: _seen(reports.get(node_id)) for node_id in members})
@@ -164,7 +166,8 @@ class HealthReports:
             self.serving.on_removed(report.from_)
 
     def own(self) -> Health:
-        node, measures = self.context, self.context.measures
+        node = self.context
+        measures = self.context.measures
         now = node.clock.seconds()
         log_writes, log_write_mean, _ = measures.recent_log_writes.summary(now)
         return Health(
@@ -203,10 +206,13 @@ class HealthReports:
 
     def cluster(self) -> list[dict[str, Any]]:
         """Return every member with its last report, JSON-ready; ``age`` is in seconds."""
-        context, raft, members = self.context, self.context.raft, self.context.members
+        context = self.context
+        raft = self.context.raft
+        members = self.context.members
         now = context.clock.seconds()
         connected = {*context.mesh.connected(), context.id}
-        reports, progress = self._reports(now), raft.status().progress
+        reports = self._reports(now)
+        progress = raft.status().progress
         shown = []
         for node_id in sorted({*members, context.id}):
             member = members.get(node_id)

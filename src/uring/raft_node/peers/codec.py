@@ -93,7 +93,8 @@ def _from_wire(struct: msgspec.Struct) -> PeerMessage:
 
 def _check_entries(message: Append) -> None:
     """Check that the indexes have no gaps and the terms never decrease (Log Matching, 5.3)."""
-    index, term = message.prev_index, message.prev_term
+    index = message.prev_index
+    term = message.prev_term
     for entry in message.entries:
         index += 1
         if entry.index != index or not term <= entry.term <= message.term:

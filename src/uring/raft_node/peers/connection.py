@@ -154,7 +154,8 @@ class PeerConnection(Protocol):
     def _on_message_frame(self, frame: bytes) -> None:
         assert self.peer is not None
         messages = decode_messages(frame)
-        own, peer = self.owner.node_id, self.peer.node_id
+        own = self.owner.node_id
+        peer = self.peer.node_id
         for message in messages:
             if message.from_ != peer or message.to != own:
                 raise DecodeError(
@@ -172,7 +173,8 @@ class PeerConnection(Protocol):
     # -- hellos ----------------------------------------------------------------------------------
 
     def _send_hello(self) -> None:
-        hello, secret = self.owner.me(), self.owner.secret
+        hello = self.owner.me()
+        secret = self.owner.secret
         if secret is not None:
             hello = msgspec.structs.replace(hello, nonce=secret.nonce())
         self._hellos[self._side] = self._send_greeting(hello)
@@ -228,7 +230,9 @@ class PeerConnection(Protocol):
         self._send_greeting(Proof(secret.prove(self._side, hellos["dialled"], hellos["accepted"])))
 
     def _on_proof(self, frame: bytes) -> None:
-        proof, secret, hellos = decode_hello(frame), self.owner.secret, self._hellos
+        proof = decode_hello(frame)
+        secret = self.owner.secret
+        hellos = self._hellos
         if isinstance(proof, HelloRefused):
             if proof.code == "secret" and self.dialled is not None:
                 secret.refused_at(self.dialled)
@@ -311,7 +315,8 @@ class PeerConnection(Protocol):
         Large lists are split before they are encoded, so the waiting data exceeds its limit by at
         most one message or one buffer, and dropped messages take no memory.
         """
-        limits, half = self.owner.limits, len(messages) // 2
+        limits = self.owner.limits
+        half = len(messages) // 2
         if self._outbox_bytes > limits.outbox_bytes or self._closed:
             return False
         if not half or _entry_bytes(messages) <= BUFFER_BYTES:

@@ -82,7 +82,8 @@ class FrameDecoder:
         if self._held < self._wanted:
             return
         stream = b"".join(self._pieces)
-        position, end = 0, self._held
+        position = 0
+        end = self._held
         self._wanted = HEAD_BYTES
         while end - position >= HEAD_BYTES:
             (length,) = _LENGTH.unpack_from(stream, position)

@@ -299,7 +299,8 @@ class Mesh:
             if not by_peer:
                 self._met_itself = True
             elif connection.dialled is not None and self.is_misled(connection.dialled, self.me()):
-                connection.refusal, connection.claims = None, self.me()  # this is no answer
+                connection.refusal = None
+                connection.claims = self.me()  # this is no answer
             elif connection.dialled is not None and self._met_itself:
                 self._own_addresses.add(connection.dialled)
                 self.on_answer(connection.dialled, refusal)

@@ -93,7 +93,8 @@ class Files:
 
     def expiries(self) -> dict[str, float]:
         """Return when each file stops working, in seconds since 1970.  Raises ValueError."""
-        chain, trusted = self.certificates(), self.trusted()
+        chain = self.certificates()
+        trusted = self.trusted()
         ends = {self.certificate: min(each.not_valid_after_utc for each in chain)}
         if self.authorities is not None:
             # The file may keep an authority that is no longer used.
@@ -179,7 +180,8 @@ class PeerTls:
         context = self.files.load()
         if self.is_checked:
             self._check(context)
-        self.expiries, self._context = self.files.expiries(), context
+        self.expiries = self.files.expiries()
+        self._context = context
 
     def _check(self, context: SSL.Context) -> None:
         """Raise ValueError for a certificate that other nodes would reject."""
@@ -293,7 +295,8 @@ class ClientTls:
             for authority in self.files.trusted():  # browsers choose their certificate by these
                 context.add_client_ca(authority)
         context.set_alpn_select_callback(self._select_protocol)
-        self.expiries, self._context = self.files.expiries(), context
+        self.expiries = self.files.expiries()
+        self._context = context
 
     def serverConnectionForTLS(self, protocol: Any) -> SSL.Connection:
         return _ClientConnection(self._context, None)

@@ -93,7 +93,8 @@ class Changer:
     def leave_joint(self) -> Changed:
         """Remove the outgoing half; its voters in ``learners_next`` become learners."""
         new = self._copy()
-        config, progress = new.config, new.progress
+        config = new.config
+        progress = new.progress
         if not config.is_joint:
             raise ConfChangeError("can't leave a non-joint config")
         for node in config.learners_next:
@@ -169,7 +170,8 @@ class Changer:
         self.config.learners_next.discard(node)
 
     def _make_learner(self, node: int) -> None:
-        config, current = self.config, self.progress.get(node)
+        config = self.config
+        current = self.progress.get(node)
         if current is None:
             config.learners.add(node)
             self._add_progress(node, is_learner=True)
@@ -204,7 +206,8 @@ class Changer:
 
     def _checked(self) -> Changed:
         """Return the configuration and the progress if they are consistent."""
-        config, progress = self.config, self.progress
+        config = self.config
+        progress = self.progress
         if (
             progress.keys() != config.voters | config.learners
             or 0 in progress

@@ -69,7 +69,8 @@ def _request_votes(state: State, pre: bool, transfer: bool = False) -> None:
         state.reset(state.term + 1)
         state.vote = state.id
         state.role = Role.CANDIDATE
-    log, term = state.log, state.term + pre
+    log = state.log
+    term = state.term + pre
     # A node that restarts can enter the same term again, and count late votes of this campaign.
     # So its log must then still be as up to date as the requests say.
     last_index, last_term = (log.last_index, log.last_term) if pre else log.last_durable

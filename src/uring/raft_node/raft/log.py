@@ -275,7 +275,8 @@ class RaftLog:
 
     def has_unapplied_conf_change(self) -> bool:
         """True if a committed membership change is not applied yet."""
-        low, high = self.applied + 1, self.committed + 1
+        low = self.applied + 1
+        high = self.committed + 1
         while low < high:
             page = self.slice(low, high, self._max_applying_size)
             if any(entry.kind is not EntryKind.NORMAL for entry in page):

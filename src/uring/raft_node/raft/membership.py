@@ -87,7 +87,8 @@ def apply_conf_change(state: State, change: ConfChange) -> ConfState:
 
 def _changed(state: State, change: ConfChange) -> Changed:
     """Return the new configuration; several changes need a joint one (thesis 4.3)."""
-    changer, transition = state.changer(), change.transition
+    changer = state.changer()
+    transition = change.transition
     if transition is ConfChangeTransition.AUTO and not change.changes:
         return changer.leave_joint()
     if transition is ConfChangeTransition.AUTO and len(change.changes) == 1:

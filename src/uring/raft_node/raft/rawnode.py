@@ -205,7 +205,8 @@ class RawNode:
 
     def ready(self) -> Ready:
         """Return the work since the last Ready."""
-        state, soft_state = self._state, None
+        state = self._state
+        soft_state = None
         shown = self._soft_state
         if state.leader != shown.leader or state.role is not shown.role:
             soft_state = self._soft_state = state.soft_state
@@ -221,7 +222,8 @@ class RawNode:
         return ready
 
     def _hard_state_changed(self) -> bool:
-        state, saved = self._state, self._hard_state
+        state = self._state
+        saved = self._hard_state
         return (
             state.log.committed != saved.commit
             or state.term != saved.term
@@ -229,8 +231,10 @@ class RawNode:
         )
 
     def _storage_append(self) -> StorageAppend | None:
-        state, log = self._state, self._state.log
-        entries, snapshot = log.next_unstable(), log.next_unstable_snapshot()
+        state = self._state
+        log = self._state.log
+        entries = log.next_unstable()
+        snapshot = log.next_unstable_snapshot()
         hard_state = None
         if self._hard_state_changed():
             hard_state = state.hard_state

@@ -41,7 +41,8 @@ def append_entries(state: State, payloads: Sequence[Payload]) -> int:
 
     Raises :exc:`ProposalDropped` if too much data is uncommitted.
     """
-    log, term = state.log, state.term
+    log = state.log
+    term = state.term
     size = sum([len(data) for _, data in payloads])
     # Empty data is always accepted (for the first entry of a term, and for leaving a joint
     # configuration), and so is a single entry of any size if no other data is uncommitted.

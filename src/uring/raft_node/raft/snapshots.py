@@ -40,7 +40,8 @@ def report_snapshot(state: State, node: int, ok: bool) -> None:
 
 def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
     """As a follower: restore the snapshot if it is newer than the log, and acknowledge it."""
-    log, meta = state.log, message.snapshot.meta
+    log = state.log
+    meta = message.snapshot.meta
     divergence.check_position(log, meta.index, meta.term)
     index = log.last_index if _restore(state, message.snapshot) else log.committed
     state.send_after_append(
@@ -56,7 +57,8 @@ def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
 
 def _restore(state: State, snapshot: Snapshot) -> bool:
     """Replace the log and the configuration by ``snapshot``; False if that is not necessary."""
-    meta, log = snapshot.meta, state.log
+    meta = snapshot.meta
+    log = state.log
     if meta.index <= log.committed:
         return False
     members = meta.conf_state

@@ -92,7 +92,8 @@ class ServingStatus:
         This depends on the clock, not on ticks: a process that was suspended must notice it before
         it answers the requests that have arrived in its sockets.
         """
-        context, raft = self.context, self.context.raft
+        context = self.context
+        raft = self.context.raft
         # The state of a single voter is always the newest one.
         is_alone = raft.is_leader and raft.conf_state.voters == (context.id,)
         allowed = math.inf if is_alone else elections * context.settings.election
@@ -130,7 +131,8 @@ class ServingStatus:
 
     def catch_up(self) -> Deferred[None]:
         """See Engine.  Only a node that has just started waits for a leader."""
-        context, now = self.context, self.context.clock.seconds()
+        context = self.context
+        now = self.context.clock.seconds()
         is_new = self.is_member and now - self._started < context.settings.election
         if not (self.has_leader or is_new):
             return fail(self.unavailable())
@@ -149,7 +151,8 @@ class ServingStatus:
     # -- changes ---------------------------------------------------------------------------------
 
     def tick(self, now: float) -> None:
-        context, raft = self.context, self.context.raft
+        context = self.context
+        raft = self.context.raft
         election = context.settings.election
         if raft.leader_id and context.id not in raft.conf_state.voters:
             # A node that does not campaign would remember the last leader forever.
@@ -163,13 +166,15 @@ class ServingStatus:
 
     def _send_clients_on(self) -> None:
         """Answer reads and repeatable writes after an election time-out without a confirmation."""
-        context, reads = self.context, self.reads
+        context = self.context
+        reads = self.reads
         confirmed, self._confirmations = self._confirmations, reads.confirmations
         is_waiting = reads.is_index_needed or not context.raft.leader_id
         is_unconfirmed = is_waiting and confirmed == reads.confirmations
         self._unconfirmed_ticks = self._unconfirmed_ticks + 1 if is_unconfirmed else 0
         if self._unconfirmed_ticks * context.settings.tick >= context.settings.election:
-            self._unconfirmed_ticks, self._given_up_at = 0, reads.confirmations
+            self._unconfirmed_ticks = 0
+            self._given_up_at = reads.confirmations
             reads.fail(NoLeader(f"{CUT_OFF}; ask another node"))
             self.proposals.answer_repeatable(CUT_OFF)
 
@@ -195,7 +200,9 @@ class ServingStatus:
 
     def leader_changed(self) -> None:
         if self.context.raft.leader_id:
-            self._was_removed, self._unconfirmed_ticks, self._given_up_at = False, 0, None
+            self._was_removed = False
+            self._unconfirmed_ticks = 0
+            self._given_up_at = None
             self._ask()
         self.update()
 
@@ -220,7 +227,8 @@ class ServingStatus:
 
         Such a node does not get the log, so it knows neither the tokens nor the outcome.
         """
-        context, sender = self.context, message.from_
+        context = self.context
+        sender = message.from_
         if not context.raft.is_leader or sender in context.members:
             return False
         reason = f"node {sender} is not a member of the cluster any more"

@@ -33,10 +33,12 @@ class BudgetCheck:
             change = Txn((), (change,))
         if not isinstance(change, Txn):
             return None
-        context, machine = self.context, self.context.state_machine
+        context = self.context
+        machine = self.context.state_machine
         if self._steps > STEPS_EACH_TICK or context.installing:
             return Overloaded("this node has too many transactions to check; try again")
-        before, size = machine.work.steps, machine.work.size
+        before = machine.work.steps
+        size = machine.work.size
         try:
             refused = machine.excess(context.directory.state.begin(), change)
         except StoreFailed as problem:  # the node stops with its next write

@@ -144,7 +144,8 @@ class Proposals:
     def _enqueue(
         self, commands: Sequence[Command], done: Done, check: Check | None, client: object
     ) -> UringError | None:
-        count, settings = len(commands), self.settings
+        count = len(commands)
+        settings = self.settings
         assert count
         try:
             data = encode_commands(commands)
@@ -153,11 +154,13 @@ class Proposals:
         if len(data) > (COMMAND_BYTES_MAX if count == 1 else BATCH_BYTES_MAX):
             return BadRequest(f"the command exceeds {COMMAND_BYTES_MAX} bytes")
         parts = _count_parts(commands)
-        waiting, size = self.waiting + count, self.waiting_bytes + len(data)
+        waiting = self.waiting + count
+        size = self.waiting_bytes + len(data)
         is_full = waiting > settings.waiting_commands or size > settings.waiting_bytes
         if is_full or count > BATCH_COMMANDS_MAX or (count > 1 and parts > BATCH_PARTS_MAX):
             return Overloaded("too many commands are waiting on this node; try again later")
-        self.waiting, self.waiting_bytes = waiting, size
+        self.waiting = waiting
+        self.waiting_bytes = size
         deadline = self.seconds() + settings.request_timeout
         self._requests = number = self._requests + 1
         request = QueuedCommands(data, count, done, deadline, check, number, client, parts)
@@ -190,7 +193,8 @@ class Proposals:
         self._sequence = sequence = self._sequence + 1
         if requests[0].is_slow:
             self._awaited = sequence  # later batches would only be postponed
-        commands, node_id = [each.data for each in requests], self.settings.node_id
+        commands = [each.data for each in requests]
+        node_id = self.settings.node_id
         data = join(
             node_id, self.incarnation, sequence, floor, count, commands, self.tokens, self.version()
         )
@@ -209,16 +213,20 @@ class Proposals:
     def _dequeue(self) -> tuple[list[QueuedCommands], int, int]:
         queue = self._queue
         taken = [queue.popleft()]
-        count, size, parts = taken[0].count, len(taken[0].data), taken[0].parts
+        count = taken[0].count
+        size = len(taken[0].data)
+        parts = taken[0].parts
         # A batch times out with its newest command, so the oldest one must not be much older.
         latest = taken[0].deadline + self.settings.request_timeout / 10
         while queue and queue[0].deadline <= latest and queue[0].is_slow == taken[0].is_slow:
-            more, larger = count + queue[0].count, size + len(queue[0].data)
+            more = count + queue[0].count
+            larger = size + len(queue[0].data)
             parts += queue[0].parts
             if more > BATCH_COMMANDS_MAX or larger > BATCH_BYTES_MAX or parts > BATCH_PARTS_MAX:
                 break
             taken.append(queue.popleft())
-            count, size = more, larger
+            count = more
+            size = larger
         return taken, count, size
 
     def _move_back_slow_clients(self) -> None:
@@ -228,7 +236,8 @@ class Proposals:
         self._queue = deque(each for each in self._queue if each.client not in clients)
         for each in slow:
             self._requests = each.number = self._requests + 1
-            each.deadline, each.is_slow = self.seconds() + self.settings.request_timeout, True
+            each.deadline = self.seconds() + self.settings.request_timeout
+            each.is_slow = True
         self._queue.extend(slow)
 
     def tokens_changed(self, revision: int) -> None:
@@ -280,7 +289,8 @@ class Proposals:
             return
         if applied.is_postponed:
             self._awaited = self._sequence
-        place, complete = 0, self.complete if applied.has_omitted else call_back
+        place = 0
+        complete = self.complete if applied.has_omitted else call_back
         for each in batch.requests:
             found: list[Any] = results[place : place + each.count]
             place += each.count
@@ -346,7 +356,9 @@ class Proposals:
         proposed = [each for batch in self._batches.values() for each in batch.requests]
         for each in [*proposed, *self._queue]:
             if each.is_repeatable:
-                done, each.done, each.is_repeatable = each.done, lambda results: None, False
+                done = each.done
+                each.done = lambda results: None
+                each.is_repeatable = False
                 call_back(done, [error] * each.count)
 
     def fail_all(self, reason: str) -> None:

@@ -59,7 +59,8 @@ class Pacing:
         return not self._undelayed and now - self._sent_at < self.tick
 
     def sent_at_once(self, now: float) -> None:
-        self._sent_at, self._undelayed = now, max(0, self._undelayed - 1)
+        self._sent_at = now
+        self._undelayed = max(0, self._undelayed - 1)
 
     def is_fleet(self, spread: float) -> bool:
         """Tell whether renewals that arrive within ``spread`` seconds come from many programs."""
@@ -127,10 +128,13 @@ class Renewals:
             self._confirm(request)
 
     def _send(self, can_wait: bool) -> None:
-        context, leader = self.context, self.context.raft.leader_id
+        context = self.context
+        leader = self.context.raft.leader_id
         self._count += 1
         name = b"%d.%d" % (self.proposals.incarnation, self._count)
-        self._rounds[name], self._queue, self._is_due = self._queue, [], False
+        self._rounds[name] = self._queue
+        self._queue = []
+        self._is_due = False
         request = RenewalRequest(
             to=leader,
             from_=context.id,
@@ -145,7 +149,8 @@ class Renewals:
             self.propose_all()
 
     def on_reply(self, reply: RenewalReply) -> None:
-        requests, lengths = self._rounds.pop(reply.round, ()), iter(reply.ttls_ms)
+        requests = self._rounds.pop(reply.round, ())
+        lengths = iter(reply.ttls_ms)
         for request in requests:
             self.waiting -= len(request.commands)
             pairs = zip(request.commands, islice(lengths, len(request.commands)), strict=False)
@@ -158,7 +163,9 @@ class Renewals:
     def propose_all(self) -> None:
         """Let all renewals without an answer go through the log."""
         rounds = [*self._rounds.values(), self._queue]
-        self._rounds, self._queue, self._is_due = {}, [], False
+        self._rounds = {}
+        self._queue = []
+        self._is_due = False
         for requests in rounds:
             for request in requests:
                 self.waiting -= len(request.commands)

@@ -42,7 +42,8 @@ class RemainingLeaseTime:
 
     def seconds_left(self, lease: int) -> Deferred[float | None]:
         """See Engine."""
-        context, state = self.context, self.context.directory.state
+        context = self.context
+        state = self.context.directory.state
         now = context.clock.seconds()
         if context.raft.is_leader:
             return succeed(self.expiry.seconds_left(lease))
@@ -68,7 +69,8 @@ class RemainingLeaseTime:
             question.answer.errback(self.serving.unavailable())
 
     def _advance(self, number: int, question: _Question, now: float) -> None:
-        context, leader = self.context, self.context.raft.leader_id
+        context = self.context
+        leader = self.context.raft.leader_id
         if context.raft.is_leader:
             self._waiting.pop(number).answer.callback(self.expiry.seconds_left(question.lease))
         elif not leader or now >= question.deadline:

@@ -70,7 +70,8 @@ class LinearizableReads:
                     pairs = zip(read.queries, problems, strict=True)
                     allowed = [query for query, problem in pairs if not problem]
                     self.waiting -= len(read.queries) - len(allowed)
-                    read.queries, read.done = allowed, with_refusals(problems, read.done)
+                    read.queries = allowed
+                    read.done = with_refusals(problems, read.done)
 
     @property
     def is_index_needed(self) -> bool:

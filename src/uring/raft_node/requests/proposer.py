@@ -55,7 +55,8 @@ class Proposer:
 
     def tick(self) -> None:
         """Repeat the batches that may be lost, and those that the leader did not accept."""
-        context, raft = self.context, self.context.raft
+        context = self.context
+        raft = self.context.raft
         is_too_early = context.clock.seconds() < self._next_attempt
         if self._postponed and (is_too_early or raft.status().lead_transferee):
             return
@@ -67,7 +68,8 @@ class Proposer:
             self._propose(sequence, batch)
 
     def _propose(self, sequence: int, batch: bytes) -> None:
-        context, raft = self.context, self.context.raft
+        context = self.context
+        raft = self.context.raft
         leader = raft.leader_id
         if self._postponed:
             self._postponed.append((sequence, batch))  # writes keep their order

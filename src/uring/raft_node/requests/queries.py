@@ -139,13 +139,15 @@ def _size_of(answers: Sequence[Any]) -> int:
 def _groups(reads: Sequence[WaitingRead]) -> Iterator[list[WaitingRead]]:
     """Yield requests for single keys, which are read together, and each other request alone."""
     for is_plain, run in groupby(reads, _reads_single_keys):
-        group, count = list[WaitingRead](), 0
+        group = list[WaitingRead]()
+        count = 0
         for read in run:
             group.append(read)
             count += len(read.queries)
             if count >= KEYS_AT_ONCE or not is_plain:
                 yield group
-                group, count = [], 0
+                group = []
+                count = 0
         if group:
             yield group
 
@@ -189,7 +191,9 @@ class QueryRunner:
 
     def _continue(self) -> None:
         """Run some of the requests that wait.  New ones need not wait for the others."""
-        self._call, self._answered, size = None, 0, 0
+        self._call = None
+        self._answered = 0
+        size = 0
         while self._later and size < TURN_BYTES:
             read = self._later.popleft()
             if self.context.installing:
@@ -201,7 +205,8 @@ class QueryRunner:
 
     def _checked_again(self, read: WaitingRead) -> Done:
         """Return the callback for answers from a later state, in which the token may be gone."""
-        access, revision = self.context.access, self.context.access.revision
+        access = self.context.access
+        revision = self.context.access.revision
 
         def done(answers: Sequence[Any]) -> None:
             if read.check is not None and access.revision != revision:
@@ -215,7 +220,8 @@ class QueryRunner:
 
     def _run(self, reads: Sequence[WaitingRead]) -> int:
         """Answer a group of requests, or pass it to a thread.  Return the size of the answers."""
-        machine, state = self.context.state_machine, self.context.directory.state
+        machine = self.context.state_machine
+        state = self.context.directory.state
         queries: list[Any] = [query for read in reads for query in read.queries]
         try:
             if len(reads) > 1 or _reads_single_keys(reads[0]):
@@ -259,7 +265,8 @@ class QueryRunner:
             self._scans -= 1
             _finish(queries, done, result)
 
-        context, work = self.context, partial(answer, queries=queries, cursors=self.cursors)
+        context = self.context
+        work = partial(answer, queries=queries, cursors=self.cursors)
         if self._scans >= SCANS_MAX:
             problem = Overloaded("too many long reads are waiting on this node; try again later")
             call_back(done, [problem] * len(queries))

@@ -96,10 +96,12 @@ class Database:
         ``covered`` is the record of the applied index.  Only one thread at a time may write.
         """
         keys = sorted(records)  # LevelDB inserts them faster in this order
-        stored, deleted = [], []
+        stored = []
+        deleted = []
         with self.db.write_batch(transaction=True) as batch:
             for key in keys:
-                name, value = DATA + key, records[key]
+                name = DATA + key
+                value = records[key]
                 if value is None:
                     batch.delete(name)
                     deleted.append(name)
@@ -111,7 +113,8 @@ class Database:
             with self.gate:
                 # A gap that is found during the write is true either before or after it.  It goes
                 # to a copy, which is discarded, and not to the views of the present content.
-                gaps, self.gaps = self.gaps.copy(), self.gaps.copy()
+                gaps = self.gaps.copy()
+                self.gaps = self.gaps.copy()
             if deleted:
                 with open_cursor(self.db) as cursor:
                     gaps.delete(cursor, deleted)
@@ -160,7 +163,8 @@ class Database:
 
 def _limited(values: Iterable[bytes | None]) -> list[bytes | None]:
     """Return the first values, until they have :data:`READ_BYTES` together."""
-    found, size = [], 0
+    found = []
+    size = 0
     for value in values:
         found.append(value)
         if value:
@@ -201,7 +205,9 @@ def iterate_state(
 def _chunks(
     reading: Reading, start: bytes, stop: bytes, cached: Callable[[bytes], bytes | None] | None
 ) -> Iterator[list[tuple[bytes, bytes]]]:
-    count_max, bytes_max, count = _FIRST_CHUNK, _FIRST_CHUNK_BYTES, 0
+    count_max = _FIRST_CHUNK
+    bytes_max = _FIRST_CHUNK_BYTES
+    count = 0
     gaps = None
     with ExitStack() as opened:
         while start < stop:
@@ -210,11 +216,13 @@ def _chunks(
                 # cursor is kept until the database is written or replaced, which gives it new gaps.
                 if source.gaps is not gaps:
                     opened.close()
-                    cursor, gaps = opened.enter_context(open_cursor(source.db)), source.gaps
+                    cursor = opened.enter_context(open_cursor(source.db))
+                    gaps = source.gaps
                     rest = gaps.walk(cursor, DATA + start, DATA + stop)
                 names = islice(rest, count_max)
                 if cached is None:
-                    items, size = [(name[_DATA_BYTES:], b"") for name in names], 0
+                    items = [(name[_DATA_BYTES:], b"") for name in names]
+                    size = 0
                 else:
                     items, size = _with_values(names, cursor, source.files, cached, bytes_max)
             yield items
@@ -237,7 +245,8 @@ def _with_values(
 
     The first item that exceeds ``bytes_max`` is the last one.
     """
-    items, size = [], 0
+    items = []
+    size = 0
     for name in names:
         key = name[_DATA_BYTES:]
         value = cached(key)

@@ -216,7 +216,8 @@ def _check_identity(directory: Path, db: LevelDB, node_id: int) -> Identity:
 
 def _check_applied(log: LogStore, state: StateStore) -> None:
     """Check that the log has the last entry that was applied to the state."""
-    applied, term = state.applied_index, state.applied_term
+    applied = state.applied_index
+    term = state.applied_term
     if not log.first_index() - 1 <= applied <= log.last_index() or log.term(applied) != term:
         raise StoreDamaged(
             f"the state is at {applied} (term {term}), but the log has {log.first_index()} to "

@@ -32,7 +32,8 @@ _HEAD = struct.Struct(">IIQQQQQI")
 index of the first entry, and number of entries.  The lengths of the entries (u32) and the entries
 follow."""
 _CRC_BYTES = 4
-_SEQUENCE, _SEQUENCE_AT = struct.Struct(">Q"), 8
+_SEQUENCE = struct.Struct(">Q")
+_SEQUENCE_AT = 8
 _BLOCK = 1 << 20
 """The size of the parts in which the whole file is read or written."""
 
@@ -174,7 +175,8 @@ class Journal:
 
         At least one page stays free, so that a full journal differs from an empty one.
         """
-        start, following = self._start.offset, self._next.offset
+        start = self._start.offset
+        following = self._next.offset
         if self._next.sequence == self._start.sequence:
             return end <= self.file.size
         if start < following:
@@ -183,7 +185,8 @@ class Journal:
 
     def _overwrite(self, offset: int, end: int) -> None:
         """Forget the records that are overwritten, and all older ones."""
-        wraps, count = offset < self._next.offset, 0
+        wraps = offset < self._next.offset
+        count = 0
         for extent in self._extents:
             begin = extent.position.offset
             is_older = wraps and begin >= self._next.offset
@@ -196,9 +199,11 @@ class Journal:
 
     def write(self, position: Position, record: Record) -> None:
         """Write and sync a record at its allocated place.  Raises :exc:`OSError`."""
-        entries, hard = record.entries, record.hard_state
+        entries = record.entries
+        hard = record.hard_state
         parts = [struct.pack(f">{len(entries)}I", *map(len, entries)), *entries]
-        length, checksum = sum(map(len, parts)), self._secret
+        length = sum(map(len, parts))
+        checksum = self._secret
         numbers = (position.sequence, hard.term, hard.vote, hard.commit, record.first, len(entries))
         parts.insert(0, _HEAD.pack(0, length, *numbers)[_CRC_BYTES:])
         for part in parts:
@@ -299,7 +304,8 @@ class Journal:
         Each record was synced before the next one began, so a missing one means that the file was
         damaged.
         """
-        expected, pages = self._next.sequence, self.file.size // PAGE
+        expected = self._next.sequence
+        pages = self.file.size // PAGE
         for start in range(0, self.file.size, _BLOCK):
             block = self.file.read(start, _BLOCK)
             for at in range(0, len(block), PAGE):
@@ -343,7 +349,8 @@ class Journal:
             block += self.file.read(position.offset + PAGE, end - PAGE)
         if crc32(memoryview(block)[_CRC_BYTES:end], self._secret) != checksum:
             return None
-        entries, at = [], _HEAD.size + 4 * count
+        entries = []
+        at = _HEAD.size + 4 * count
         for size in struct.unpack_from(f">{count}I", block, _HEAD.size):
             entries.append(block[at : at + size])
             at += size

@@ -135,7 +135,8 @@ def walk(cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
 def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
     """Yield the values at ascending ``keys``, as :func:`read` does, but with an iterator."""
     with open_cursor(db) as cursor:
-        found, number_to_try = b"", 1
+        found = b""
+        number_to_try = 1
         for number, key in enumerate(keys):
             if b"" < found < key and number >= number_to_try:
                 # Keys often follow each other, and a step takes a fifth of the time of a seek.

@@ -286,7 +286,8 @@ class LogStore:
 
     def _move_boundary(self) -> None:
         """Raise the boundary to the oldest entry that the journal or the database still has."""
-        boundary, oldest = self._stored_boundary, self.journal.oldest
+        boundary = self._stored_boundary
+        oldest = self.journal.oldest
         if oldest is not None and oldest.first <= boundary[0]:
             boundary = (oldest.first - 1, oldest.term_before)
         if boundary[0] > self._boundary[0]:
@@ -328,7 +329,8 @@ class LogStore:
 
     def use_state(self, snapshot: Callable[[], Snapshot]) -> None:
         """Set the source of snapshots, and advance the commit index to the snapshot's index."""
-        self._snapshot, index = snapshot, snapshot().meta.index
+        self._snapshot = snapshot
+        index = snapshot().meta.index
         if index > self.hard_state.commit:
             self.hard_state = self._next_hard_state = replace(self.hard_state, commit=index)
 

@@ -66,7 +66,8 @@ class EntryWindow:
             self._drop(0, min(index + 1, self.end) - self.start)
 
     def _shrink(self, kept: int) -> None:
-        count, size = 0, self._bytes
+        count = 0
+        size = self._bytes
         while size > self.limit and count < len(self.entries) - kept:
             size -= size_of(self.entries[count])
             count += 1

@@ -66,7 +66,8 @@ def _find_last_record(data: bytes) -> tuple[int, int]:
         if kind in (FULL, FIRST):
             begin = start
         if kind in (FULL, LAST):
-            last, expected = (begin, at), (FULL, FIRST)
+            last = (begin, at)
+            expected = (FULL, FIRST)
         else:
             expected = (MIDDLE, LAST)
     return last

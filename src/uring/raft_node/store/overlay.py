@@ -80,7 +80,8 @@ class _SortedChanges:
 
     def _unchanged(self, stored: Stored, start: bytes, stop: bytes) -> Iterator[Item]:
         """Yield the stored items that no change hides, and remember long runs of the others."""
-        run_start, run_length = start, 0
+        run_start = start
+        run_length = 0
         while start < stop:
             hidden_start, hidden_stop = self._next_hidden(start, stop)
             if start < hidden_start:
@@ -90,7 +91,8 @@ class _SortedChanges:
                         continue
                     if run_length >= HIDDEN_KEYS:
                         self._hide(run_start, item[0])
-                    run_start, run_length = item[0] + b"\x00", 0
+                    run_start = item[0] + b"\x00"
+                    run_length = 0
                     yield item
             if hidden_start < hidden_stop:
                 run_length += HIDDEN_KEYS

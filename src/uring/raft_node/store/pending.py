@@ -87,7 +87,8 @@ class Pending:
     def overlay(self) -> Overlay:
         """Return all changes, for an iteration."""
         if self._overlay is None:
-            self._overlay, self._outdated = Overlay(), 0
+            self._overlay = Overlay()
+            self._outdated = 0
             for generation in (*self.writing, self.current):
                 self._overlay.unsorted.update(generation.writes)
                 self._overlay.unsorted.update(generation.appended)
@@ -114,4 +115,6 @@ class Pending:
         for generation in self.writing:
             generation.written = True
         self.writing.clear()
-        self.current, self.size, self._overlay = Generation(), 0, None
+        self.current = Generation()
+        self.size = 0
+        self._overlay = None

@@ -130,7 +130,10 @@ class SnapshotReader(StateView):
 
     def _collect(self, start: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
         records: list[bytes] = []
-        size, new, following, is_last = 0, 0, start, True
+        size = 0
+        new = 0
+        following = start
+        is_last = True
         for key, value in self._items(start):
             size += _LENGTHS.size + len(key) + len(value)
             if records and size > max_bytes:

@@ -106,8 +106,10 @@ class StateStore:
             # flushes.  That fails if one of them is cut off.
             read(self.db, COVERED + b"\xff")
         self.applied_index = self.synced_index = covered.index  # LevelDB has only flushed changes
-        self.applied_term, self.cluster_version = covered.term, covered.cluster_version
-        self.conf_state, self.member_addresses = covered.conf_state, covered.addresses
+        self.applied_term = covered.term
+        self.cluster_version = covered.cluster_version
+        self.conf_state = covered.conf_state
+        self.member_addresses = covered.addresses
         self.cache.clear()
         self._pending.clear()
 
@@ -115,7 +117,8 @@ class StateStore:
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
-        health, records = self.database.health, self.cache.records
+        health = self.database.health
+        records = self.cache.records
         if health.failure is not None:
             health.check()
         if key in records:
@@ -174,7 +177,8 @@ class StateStore:
 
     def iterate_range(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
         """Yield the items from ``start`` up to ``stop``; some lack values if none are wanted."""
-        reading, cached = self.database.reading, self.cache.records.get
+        reading = self.database.reading
+        cached = self.cache.records.get
         stored = partial(iterate_state, reading, with_values=with_values, cached=cached)
         with self.database.gate, self.health:  # an installation clears the pending changes
             return self._pending.overlay().iterate(stored, start, stop)
@@ -201,7 +205,8 @@ class StateStore:
         was_behind = bool(pending.writing) and self.is_behind
         pending.add(transaction.writes, transaction.appended)
         self.cache.update(transaction.writes)
-        self.applied_index, self.applied_term = index, term
+        self.applied_index = index
+        self.applied_term = term
         if transaction.conf_state is not None:
             self.conf_state = transaction.conf_state
         if transaction.addresses is not None:
@@ -221,7 +226,8 @@ class StateStore:
 
         Small commits can continue while a thread writes one large commit.
         """
-        pending, unit = self._pending, self.gather_bytes
+        pending = self._pending
+        unit = self.gather_bytes
         return pending.current.size >= LARGE * unit or pending.size >= PENDING_MAX * unit
 
     @property
@@ -306,9 +312,11 @@ class StateStore:
             stored = min(self.applied_index, self.log.trailing(STORED_BYTES))
         if max(boundary, stored) > self.applied_index:
             raise ValueError(f"the state is at {self.applied_index}")
-        written, log = self.write(), self.log.flush(boundary, stored)
+        written = self.write()
+        log = self.log.flush(boundary, stored)
         self._is_syncing = True
-        index, installations = self.applied_index, self._installations
+        index = self.applied_index
+        installations = self._installations
 
         def is_current() -> bool:
             """A job of the state before a snapshot says nothing about the state after it."""

@@ -83,7 +83,9 @@ class RecordCache:
         self._size -= size_of(keys, map(self.records.pop, keys))
 
     def clear(self) -> None:
-        self.records, self._absent, self._size = {}, [], 0
+        self.records = {}
+        self._absent = []
+        self._size = 0
 
 
 def size_of(keys: Collection[bytes], values: Iterable[Sized | None]) -> int:

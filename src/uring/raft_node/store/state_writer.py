@@ -94,7 +94,8 @@ class DatabaseWriter:
 
     def _flush(self, write: Callable[[LevelDB], None]) -> None:
         """Flush LevelDB, which must never make a pointer durable before its value."""
-        db, values = self._database.db, self._database.values
+        db = self._database.db
+        values = self._database.values
         # Most values are synced first, so that the next sync is short.  While it runs, new values
         # are stored in LevelDB itself, where they cost more.
         values.sync()
@@ -140,5 +141,7 @@ class DatabaseWriter:
     def reopen(self, path: Path) -> None:
         """Continue with the database at ``path``; only in a block of :meth:`closed`."""
         database = self._database
-        database.db, database.gaps = open_database(path), Gaps()
-        database.values, self._deleted = open_values(path, database.db), b""
+        database.db = open_database(path)
+        database.gaps = Gaps()
+        database.values = open_values(path, database.db)
+        self._deleted = b""

@@ -49,7 +49,9 @@ class Gap(NamedTuple):
         return self.start[:-1] if self.start.endswith(b"\x00") else None
 
 
-_START, _STOP, _ENTRIES = attrgetter("start"), attrgetter("stop"), attrgetter("entries")
+_START = attrgetter("start")
+_STOP = attrgetter("stop")
+_ENTRIES = attrgetter("entries")
 
 
 @define(eq=False)
@@ -75,13 +77,15 @@ class Gaps:
                 gap = self._from(start)
             if start >= stop:
                 return
-            last_before_gap, used = gap.previous, thread_time()
+            last_before_gap = gap.previous
+            used = thread_time()
             key = self._seek(cursor, start, used)
             while key < stop:
                 yield key
                 if key == last_before_gap:
                     break
-                previous, began = key, perf_counter()
+                previous = key
+                began = perf_counter()
                 cursor.next()
                 key = cursor.key() if cursor.valid() else END  # key_at, without the call
                 if perf_counter() - began > SLOW_SECONDS:
@@ -100,7 +104,8 @@ class Gaps:
         cursor.seek(start)
         key = key_at(cursor)
         if key > start and perf_counter() - began > SLOW_SECONDS:
-            known, entries = self._from(start), (perf_counter() - began) / ENTRY_SECONDS
+            known = self._from(start)
+            entries = (perf_counter() - began) / ENTRY_SECONDS
             if known.stop <= key and known.entries > BACKWARD_COST * entries:
                 # Many seeks have begun before the known part of this gap, and have crossed it.
                 start = step_back(cursor) + b"\x00"
@@ -139,7 +144,8 @@ class Gaps:
         low = bisect_left(gaps, gap.start, key=_STOP)
         high = bisect_right(gaps, gap.stop, key=_START)
         joined = [gap, *gaps[low:high]]
-        start, stop = min(map(_START, joined)), max(map(_STOP, joined))
+        start = min(map(_START, joined))
+        stop = max(map(_STOP, joined))
         gaps[low:high] = [Gap(start, stop, sum(map(_ENTRIES, joined)))]
         self._keep_longest(gaps)
 
@@ -171,11 +177,13 @@ class Gaps:
             if (gap := self._touching(key)) is not None:
                 if gap.previous is None or gap.previous not in deleted:
                     return gap.start
-                key, is_at_key = gap.previous, False
+                key = gap.previous
+                is_at_key = False
                 continue
             if not is_at_key:
                 cursor.seek(key)
-            key, is_at_key = step_back(cursor), True
+            key = step_back(cursor)
+            is_at_key = True
             if key not in deleted:
                 return key + b"\x00"
 
@@ -186,7 +194,8 @@ class Gaps:
         """
         parts = []
         for gap in self._gaps:
-            low, high = bisect_left(keys, gap.start), bisect_left(keys, gap.stop)
+            low = bisect_left(keys, gap.start)
+            high = bisect_left(keys, gap.stop)
             if low == high:
                 parts.append(gap)
             else:

@@ -72,7 +72,8 @@ class ValueFile:
     """A file, which is closed when neither the log nor a view needs it any more."""
 
     def __init__(self, path: Path) -> None:
-        self.path, self.first = path, bytes.fromhex(path.name.removesuffix(SUFFIX))
+        self.path = path
+        self.first = bytes.fromhex(path.name.removesuffix(SUFFIX))
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o666)
         self.size = os.fstat(self._descriptor).st_size
         self.synced = self.size or -1  # -1: neither the name nor the content is synced
@@ -156,9 +157,12 @@ class ValueLog:
         if last.synced == last.size >= min(FILE_BYTES, max(SMALL_FILE_BYTES, share)):
             last = ValueFile(self._path / f"{next(iter(values)).hex()}{SUFFIX}")
             self.files = (*self.files, last)
-        pointers, joined, offset = [], list[bytes](), last.size
+        pointers = []
+        joined = list[bytes]()
+        offset = last.size
         for key, value in values.items():
-            start, checksum = offset, 0
+            start = offset
+            checksum = 0
             for piece in pieces_of(value):
                 if offset - last.size >= WRITE_BYTES:
                     last.append(b"".join(joined))
@@ -166,7 +170,8 @@ class ValueLog:
                     if not isinstance(value, bytes):
                         last.wait_for_disk()
                 joined.append(piece)
-                offset, checksum = offset + len(piece), crc32(piece, checksum)
+                offset += len(piece)
+                checksum = crc32(piece, checksum)
             pointers.append((key, _POINTER.pack(MARK, start, offset - start, checksum)))
         last.append(b"".join(joined))
         return pointers
@@ -177,14 +182,16 @@ class ValueLog:
 
     def begin_flush(self) -> None:
         """Store new values in LevelDB until it has begun the flush.  A :meth:`sync` must follow."""
-        self._logs, self._flushing = set(self._path.glob("*.log")), self._unflushed
+        self._logs = set(self._path.glob("*.log"))
+        self._flushing = self._unflushed
 
     def end_flush(self, deleted: bytes) -> Files:
         """Return the files whose keys are all lower than ``deleted``, which must be removed."""
         self._logs = None
         self._unflushed -= self._flushing
         count = max(0, bisect_right(self.files, deleted, key=lambda file: file.first) - 1)
-        removed, self.files = self.files[:count], self.files[count:]
+        removed = self.files[:count]
+        self.files = self.files[count:]
         return removed
 
 

@@ -63,6 +63,8 @@ class StateView:
     def close(self) -> None:
         """Let LevelDB delete the old values that only this view needs."""
         with self._in_use, self._database.gate:
-            source, self._source, self._is_closed = self._source, None, True
+            source = self._source
+            self._source = None
+            self._is_closed = True
             if source is not None:
                 source.db.close()

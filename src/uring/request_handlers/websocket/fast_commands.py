@@ -77,7 +77,8 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
                 put = _decode_put(text).Put
                 arguments.append(_Reply(put.rid, put.returns == "revision"))
                 command = Put(CLIENT + put.key.encode(), put.store.encode())
-                key, stamp = put.idempotency_key, put.stamp
+                key = put.idempotency_key
+                stamp = put.stamp
                 if key:
                     requests.append(Stamped(key, command, stamp) if stamp else Once(key, command))
                 elif stamp:
@@ -103,12 +104,14 @@ def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | No
     """
     replies = []
     for place, given in enumerate(arguments):
-        rid, result = given.rid, results[place]
+        rid = given.rid
+        result = results[place]
         if type(result) is PutResult:
             if given.has_revision:
                 replies.append(b'{"rid":%d,"code":201,"data":%d}' % (rid, result.revision))
                 continue
-            code, item = 201, result.previous
+            code = 201
+            item = result.previous
         elif type(result) is RangeResult:
             code, item = (200, result.items[0]) if result.items else (404, None)
         elif type(result) is Forgotten:

@@ -125,7 +125,9 @@ class FollowedQueue(Sink):
 
     async def _read(self) -> None:
         """Read any state of the queue.  Its clients wait until the copy has their keys."""
-        page, self._page, query = self._page, None, first_page(self._engine, self._folder)
+        page = self._page
+        self._page = None
+        query = first_page(self._engine, self._folder)
         if page is None:
             (page,) = await read(self._engine, query, stale=True)
         revision = page.revision

@@ -87,7 +87,8 @@ class Contender:
     async def _join(self) -> None:
         try:
             if self._arguments.token:
-                self._token, page = await self._find_key(), None
+                self._token = await self._find_key()
+                page = None
             else:
                 self._token, page = await self._create_key()
         except UringError as error:
@@ -115,7 +116,9 @@ class Contender:
         Return the token, which is 0 if the lease has ended, and the first page of the queue if it
         was read, too.
         """
-        given, key, page = self._arguments, self._key, first_page(self._engine, self._folder)
+        given = self._arguments
+        key = self._key
+        page = first_page(self._engine, self._folder)
         # Without this permission, the lease or the key would be left behind.
         self._engine.require(Permission("write", ((page.key, page.end),)))
         put = Put(key, value_bytes(given.value), given.lease)
@@ -144,7 +147,9 @@ class Contender:
     # -- changes of the queue --------------------------------------------------------------------
 
     def changed(self, revision: int) -> None:
-        queue, rid, token = self._queue, self._arguments.rid, self._token
+        queue = self._queue
+        rid = self._arguments.rid
+        token = self._token
         if queue is None or queue.revision < token:
             return
         if queue.tokens.get(self._key) != token:

@@ -205,7 +205,8 @@ class Session:
             self.send(replies.reply(rid, 200, token))
 
     def _lock(self, arguments: Lock) -> None:
-        rid, send_now = arguments.rid, self.send_now or self._send_all
+        rid = arguments.rid
+        send_now = self.send_now or self._send_all
         self.subscriptions.check_room(rid)
         contender = Contender(
             self.engine,

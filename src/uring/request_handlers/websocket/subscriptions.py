@@ -30,8 +30,11 @@ PROGRESS_SECONDS_MAX = 3600.0
 
 def make_watch(arguments: WatchArguments) -> Watch:
     """Return the watch that a client asks for.  Raises BadRequest."""
-    channel, start, seconds = arguments.channel, arguments.start, arguments.progress
-    prefix, keys = CHANNELS[channel], (arguments.prefix or "").encode()
+    channel = arguments.channel
+    start = arguments.start
+    seconds = arguments.progress
+    prefix = CHANNELS[channel]
+    keys = (arguments.prefix or "").encode()
     if seconds and not 1 <= seconds <= PROGRESS_SECONDS_MAX:
         raise BadRequest(f"progress must be 0 (never) or 1 to {PROGRESS_SECONDS_MAX:.0f} seconds")
     if keys and channel != "kv":
@@ -75,7 +78,9 @@ class SocketSink:
             for event in events:
                 self._send("Msg", **event)
             return bool(events)
-        send, head = self.owner.send, self.head  # the text of an event is shared by all clients
+        send = self.owner.send
+        head = self.head
+        # All clients share the text of an event.
         tails = message_tails(self.about["channel"], self.about.get("prefix"), batch)
         for tail in tails:
             send(head + tail)
@@ -131,7 +136,8 @@ class Subscriptions:
 
     def watch(self, arguments: websocket_messages.Watch) -> None:
         """Start a watch.  Raises UringError."""
-        rid, watch = arguments.rid, make_watch(arguments)
+        rid = arguments.rid
+        watch = make_watch(arguments)
         self.check_room(rid)
         about = _about(rid, arguments.channel, arguments.prefix)
         sink = SocketSink(self, partial(self.cancel, rid), about, b'{"Msg":{"rid":%d,' % rid)
@@ -163,7 +169,9 @@ class Subscriptions:
 
         Raises UringError.
         """
-        rid, channel, prefix = arguments.rid, arguments.channel, arguments.prefix
+        rid = arguments.rid
+        channel = arguments.channel
+        prefix = arguments.prefix
         if rid is None and (arguments.start is not None or arguments.snapshot):
             raise BadRequest("a subscription with from or snapshot needs a rid")
         name = (channel, prefix or "")
@@ -195,7 +203,8 @@ class Subscriptions:
 
         Raises NotFound.
         """
-        channel, prefix = arguments.channel, arguments.prefix
+        channel = arguments.channel
+        prefix = arguments.prefix
         chosen = [name for name in self._open if name[0] == channel and prefix in (None, name[1])]
         if not chosen:
             raise NotFound(f"there is no subscription to {channel}")

@@ -61,7 +61,9 @@ class CommandOrder:
 
     def submit(self, engine: Engine, commands: Sequence[Command], done: Done) -> None:
         """Pass commands to the engine when it is their turn."""
-        number, leases, is_barrier = next(self._numbers), _leases_of(commands), False
+        number = next(self._numbers)
+        leases = _leases_of(commands)
+        is_barrier = False
         for lease, is_renewal in leases:
             is_barrier = is_barrier or (lease, not is_renewal) in self._leases
             self._leases[lease, is_renewal] += 1

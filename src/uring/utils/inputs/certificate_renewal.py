@@ -36,7 +36,8 @@ class Renewable(Generic[T]):
     """
 
     def __init__(self, load: Callable[[], T], *files: str | None) -> None:
-        self._load, self._files = load, files
+        self._load = load
+        self._files = files
         self._versions = file_versions(*files)
         self._loaded = load()
 
@@ -44,5 +45,6 @@ class Renewable(Generic[T]):
         versions = file_versions(*self._files)
         if versions != self._versions:
             with suppress(ValueError):
-                self._loaded, self._versions = self._load(), versions
+                self._loaded = self._load()
+                self._versions = versions
         return self._loaded

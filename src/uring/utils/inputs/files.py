@@ -36,7 +36,10 @@ class InputError(ValueError):
 
     def __init__(self, name: str, cause: str, line: int = 0, column: int = 0) -> None:
         super().__init__(name, cause, line, column)
-        self.name, self.cause, self.line, self.column = name, cause, line, column
+        self.name = name
+        self.cause = cause
+        self.line = line
+        self.column = column
 
     def __str__(self) -> str:
         place = f", line {self.line}" if self.line else ""
@@ -169,13 +172,15 @@ def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
     encoding = _encoding(data)
     decoder = codecs.getincrementaldecoder(encoding)()
     line_ends = io.IncrementalNewlineDecoder(None, translate=True)
-    line, column = 1, 1
+    line = 1
+    column = 1
     while True:
         wrong = None
         try:
             text = decoder.decode(data, final=not data)
         except UnicodeDecodeError as error:
-            text, wrong = error.object[: error.start].decode(encoding), error.object[error.start]
+            text = error.object[: error.start].decode(encoding)
+            wrong = error.object[error.start]
         text = line_ends.decode(text, final=not data or wrong is not None)
         if (line, column) == (1, 1):
             text = text.lstrip(BYTE_ORDER_MARK)

@@ -160,7 +160,9 @@ class AsyncioRuntime(Runtime):
     def interrupt_on(self, loss: Any) -> Callable[[], bool]:
         """The task is cancelled as by ``asyncio.timeout``."""
         task: Any = asyncio.current_task()
-        others, is_armed, has_fired = task.cancelling(), True, False
+        others = task.cancelling()
+        is_armed = True
+        has_fired = False
 
         def interrupt(loss: asyncio.Future[Any]) -> None:
             nonlocal has_fired

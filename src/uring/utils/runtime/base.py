@@ -131,7 +131,9 @@ class Task(Generic[T]):
         self._cancel = runtime.drive(work, self._end)
 
     def _end(self, result: Any, error: BaseException | None) -> None:
-        self.is_done, self._result, self.error = True, result, error
+        self.is_done = True
+        self._result = result
+        self.error = error
         self._ended.notify()
         if self._on_end is not None:
             self._on_end()
@@ -313,7 +315,8 @@ class Runtime(ABC):
 
     async def timeout(self, seconds: float, work: Awaitable[T]) -> T:
         """Await ``work``; after ``seconds``, cancel it, and raise TimeoutError."""
-        task, is_late = self.start(work), False
+        task = self.start(work)
+        is_late = False
 
         def expire() -> None:
             nonlocal is_late
@@ -339,7 +342,8 @@ class Runtime(ABC):
 
         There is no limit: work that waits for a free thread would hold a lock, and do nothing.
         """
-        in_loop, context = self.threadsafe(), contextvars.copy_context()
+        in_loop = self.threadsafe()
+        context = contextvars.copy_context()
 
         def run() -> None:
             try:

@@ -37,7 +37,9 @@ class Connector(ABC):
     def __init__(
         self, runtime: Runtime, ca: str | None, certificate: tuple[str, str] | None
     ) -> None:
-        self._runtime, self._ca, self._certificate = runtime, ca, certificate
+        self._runtime = runtime
+        self._ca = ca
+        self._certificate = certificate
         self._contexts: Renewable[ssl.SSLContext] | None = None
         self._first = 0
         """The address of each name to begin with."""

@@ -101,7 +101,8 @@ class _Attempts(Generic[T]):
 
     def __init__(self, runtime: Runtime, discard: Callable[[T], object]) -> None:
         self.changed = Condition(runtime)
-        self._runtime, self._discard = runtime, discard
+        self._runtime = runtime
+        self._discard = discard
         self._tasks: dict[int, Task[T]] = {}
         self._is_cancelled = False
         self._timers: dict[int, StepTimer] = {}

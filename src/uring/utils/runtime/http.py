@@ -52,7 +52,8 @@ class _Connection:
         self.changed.notify()
 
     def connection_lost(self, error: BaseException | None) -> None:
-        self.is_open, self.error = False, error
+        self.is_open = False
+        self.error = error
         self.http.receive_data(b"")
         self.changed.notify()
 
@@ -63,7 +64,9 @@ class HttpClient:
     def __init__(
         self, runtime: Runtime, network: Route, on_data: Callable[[], None] = lambda: None
     ) -> None:
-        self._runtime, self._network, self._on_data = runtime, network, on_data
+        self._runtime = runtime
+        self._network = network
+        self._on_data = on_data
         self._idle: dict[str, list[_Connection]] = {}
 
     async def request(
@@ -131,7 +134,8 @@ class HttpClient:
 
     def _keep(self, endpoint: str, connection: _Connection) -> None:
         """Keep a connection for the next request, or close it."""
-        http, idle = connection.http, self._idle.setdefault(endpoint, [])
+        http = connection.http
+        idle = self._idle.setdefault(endpoint, [])
         if http.our_state is http.their_state is h11.DONE and len(idle) < IDLE_MAX:
             http.start_next_cycle()
             connection.was_kept = True
@@ -145,7 +149,8 @@ class HttpClient:
         seconds_left: Callable[[], float],
         write: Callable[[bytes], object] | None,
     ) -> Response:
-        status, etag = 0, b""
+        status = 0
+        etag = b""
         pieces: list[bytes] = []
         while True:
             event = connection.http.next_event()
@@ -159,7 +164,8 @@ class HttpClient:
                 if is_silent and self._runtime.seconds() >= deadline:
                     raise _Late
             elif isinstance(event, h11.Response):
-                status, etag = event.status_code, dict(event.headers).get(b"etag", b"")
+                status = event.status_code
+                etag = dict(event.headers).get(b"etag", b"")
             elif isinstance(event, h11.Data):
                 (write if write and status == 200 else pieces.append)(bytes(event.data))
             elif isinstance(event, h11.EndOfMessage):

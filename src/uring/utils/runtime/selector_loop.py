@@ -144,8 +144,10 @@ class SelectorLoop:
         """
         if sys.is_finalizing() and self._gives_up_at == math.inf:
             self._gives_up_at = monotonic() + EXIT_SECONDS
-            self._mutex, self._own_threads = threading.RLock(), set()
-            self._is_running, self._lacks_thread = False, True
+            self._mutex = threading.RLock()
+            self._own_threads = set()
+            self._is_running = False
+            self._lacks_thread = True
 
     def wait(self, ended: threading.Lock, timeout: float = math.inf) -> None:
         """Wait until a callback releases ``ended``, or for ``timeout`` seconds.
@@ -215,7 +217,8 @@ class SelectorLoop:
             self.call(lambda: None)
 
     def call_later(self, seconds: float, function: Callable[[], object]) -> Timer:
-        timer, due = Timer(self, function), monotonic() + seconds
+        timer = Timer(self, function)
+        due = monotonic() + seconds
         heapq.heappush(self._timers, (due, next(self._numbers), timer))
         if due < self._wakes_at or not self._is_running:
             self._wake()
@@ -275,14 +278,16 @@ class SelectorLoop:
             with self._mutex:
                 self._wakes_at = 0.0
                 self.call(partial(self._dispatch, events))
-                now, due = monotonic(), self._next_timer()
+                now = monotonic()
+                due = self._next_timer()
                 is_idle = due is None and len(self._selector.get_map()) == 1
                 if is_idle and was_idle and not events:
                     self._is_running = False
                     self.call(lambda: None)  # another thread may have relied on this one just now
                     if not self._lacks_thread:
                         return
-                    self._is_running, self._lacks_thread = True, False
+                    self._is_running = True
+                    self._lacks_thread = False
                 was_idle = is_idle
                 self._wakes_at = min(due or now + (IDLE_SECONDS if is_idle else 60), now + 60)
                 wait = max(0.0, self._wakes_at - now)
@@ -328,7 +333,9 @@ class SelectorStream:
     """See :class:`uring.utils.runtime.network.Stream`."""
 
     def __init__(self, loop: SelectorLoop, sock: socket.socket, receiver: Receiver) -> None:
-        self._loop, self._socket, self._receiver = loop, sock, receiver
+        self._loop = loop
+        self._socket = sock
+        self._receiver = receiver
         self._unsent = bytearray()
         self._events = EVENT_READ
         self._is_open = True

@@ -18,7 +18,8 @@ class StepTimer:
     def __init__(
         self, runtime: Runtime, seconds: float, step: float, function: Callable[[], object]
     ) -> None:
-        self._runtime, self._function = runtime, function
+        self._runtime = runtime
+        self._function = function
         self._left = max(1, math.ceil(round(seconds / step, 6)))
         self._step = seconds / self._left
         self._timer = runtime.call_later(self._step, self._advance)

@@ -70,7 +70,8 @@ class _Future(Generic[T]):
             self.set_exception(_Cancelled())
 
     def set_result(self, result: Any) -> None:
-        self._is_done, self._result = True, result
+        self._is_done = True
+        self._result = result
         for callback in self._on_done:
             callback(self)
 
@@ -98,7 +99,8 @@ class _Task:
     __slots__ = ("_awaited", "_ended", "_must_cancel", "_steps", "loop")
 
     def __init__(self, loop: SelectorLoop, work: Any, ended: Ended) -> None:
-        self.loop, self._ended = loop, ended
+        self.loop = loop
+        self._ended = ended
         self._steps = work if hasattr(work, "send") else work.__await__()
         self._awaited: _Future[Any] | None = None
         self._must_cancel = False
@@ -111,7 +113,9 @@ class _Task:
             self._awaited.cancel()
 
     def step(self) -> None:
-        must_cancel, self._must_cancel, self._awaited = self._must_cancel, False, None
+        must_cancel = self._must_cancel
+        self._must_cancel = False
+        self._awaited = None
         result = None
         failure = None
         try:
@@ -241,7 +245,8 @@ def run(
     The first steps run in the calling thread, which is faster.  But in the main thread, such an
     exception can break them off anywhere, so ``protected`` work is left to the loop's thread.
     """
-    loop, ended = process_loop(), threading.Lock()
+    loop = process_loop()
+    ended = threading.Lock()
     outcome: list[Any] = []
     tasks: list[_Task] = []
 

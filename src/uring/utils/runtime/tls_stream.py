@@ -28,10 +28,12 @@ class TlsStream:
         receiver: Receiver,
         on_handshake: Callable[[BaseException | None], None] | None = None,
     ) -> None:
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         name = host.removesuffix(".")  # no certificate has the dot of an absolute name
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
-        self._receiver, self._on_handshake = receiver, on_handshake
+        self._receiver = receiver
+        self._on_handshake = on_handshake
         self._early: list[bytes] | None = []
         """The data that was written during the handshake; None after it."""
         self._error: ssl.SSLError | None = None
@@ -39,7 +41,8 @@ class TlsStream:
 
     def begin(self, plain: Stream) -> None:
         """Start the handshake."""
-        self._plain, self._is_open = plain, True
+        self._plain = plain
+        self._is_open = True
         self.data_received(b"")
 
     def write(self, data: bytes) -> None:
@@ -74,7 +77,8 @@ class TlsStream:
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
-            self._error, self._is_open = error, False
+            self._error = error
+            self._is_open = False
         self._flush()
         if plaintext := b"".join(pieces):
             self._receiver.data_received(plaintext)
@@ -85,7 +89,8 @@ class TlsStream:
             self._plain.close()
 
     def connection_lost(self, error: BaseException | None) -> None:
-        self._is_open, error = False, self._error or error
+        self._is_open = False
+        error = self._error or error
         if self._early is None or self._on_handshake is None:
             self._receiver.connection_lost(error)
         elif isinstance(error, OSError):

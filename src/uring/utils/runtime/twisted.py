@@ -61,7 +61,8 @@ class _Timer:
 @implementer(IReadDescriptor)
 class _Reader:
     def __init__(self, descriptor: int, read: Callable[[], None]) -> None:
-        self._descriptor, self._read = descriptor, read
+        self._descriptor = descriptor
+        self._read = read
 
     def fileno(self) -> int:
         return self._descriptor

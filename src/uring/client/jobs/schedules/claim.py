@@ -52,7 +52,8 @@ class ScheduleClaim:
 
         Returns False if another process got there first.
         """
-        name, mark = self.name, os.urandom(8).hex()
+        name = self.name
+        mark = os.urandom(8).hex()
         changes = [*put_state(name, self.state), *also]
         done = await self._claim.acquire(
             mark, is_unchanged(name, read), changes, self.lease, replaces=replaces
@@ -77,7 +78,9 @@ class ScheduleClaim:
         ``also`` receives the stored state's Item, and returns further operations for the same
         transaction.
         """
-        key, own, is_superseded = STATE + self.name, self.state, False
+        key = STATE + self.name
+        own = self.state
+        is_superseded = False
 
         def changes(records: Records) -> Operations | None:
             nonlocal is_superseded

@@ -43,7 +43,8 @@ class Ranking:
         """By the key of each process, and by the name of the schedule."""
         self._orders: dict[tuple[str, str], Order] = {}
         """A cache: each process needs the order of each schedule after each run."""
-        self._stand_ins, self._stand_ins_until = 0, 0.0
+        self._stand_ins = 0
+        self._stand_ins_until = 0.0
 
     def read(self, key: str, item: Item | None) -> None:
         """Record which schedules a process offers to run, given its worker ``key`` and ``item``."""
@@ -80,7 +81,8 @@ class Ranking:
             return max(0, left)
         # If the cluster is only slow, requests of all processes for all runs would overwhelm it.
         if now >= self._stand_ins_until:
-            self._stand_ins, self._stand_ins_until = 0, now + TURN_SECONDS
+            self._stand_ins = 0
+            self._stand_ins_until = now + TURN_SECONDS
         self._stand_ins += 1
         return 0 if self._stand_ins <= STAND_INS_MAX else min(late, STAND_IN_WAIT_MAX)
 

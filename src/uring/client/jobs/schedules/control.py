@@ -58,7 +58,8 @@ async def remove(calls: KeyCalls, name: str) -> None:
 
 
 async def _change(calls: KeyCalls, name: str, change: Callable[[State], State]) -> None:
-    key, tries = STATE + name, calls._tries(f"the schedule {name!r}")
+    key = STATE + name
+    tries = calls._tries(f"the schedule {name!r}")
     item = await next(tries).get(key, detail=True)
     for limited in tries:
         item = _existing(name, item)

@@ -67,9 +67,11 @@ class ExternalSchedules(ScheduleSession):
 
     async def offer(self, timetables: Mapping[str, Timetable]) -> None:
         """Announce that this process can run these schedules, until :meth:`close` is called."""
-        offers, now = {}, self.clock.now_ms()
+        offers = {}
+        now = self.clock.now_ms()
         for name, timetable in timetables.items():
-            new, old = Offer(digest(repr(timetable)), now), self._offered.get(name)
+            new = Offer(digest(repr(timetable)), now)
+            old = self._offered.get(name)
             offers[name] = old if old is not None and old.digest == new.digest else new
         self._offered = offers
         self.publish_soon()
@@ -95,7 +97,8 @@ class ExternalSchedules(ScheduleSession):
 
     def stored(self, name: str) -> Stored:
         """Return the stored keys of the schedule ``name``.  This method is thread-safe."""
-        item, claim = self.keys.get(STATE + name), self.keys.get(RUN + name)
+        item = self.keys.get(STATE + name)
+        claim = self.keys.get(RUN + name)
         return Stored(item, 0 if claim is None else claim.revision)
 
     # -- changes, which have no effect if another process was faster -----------------------------
@@ -133,7 +136,8 @@ class ExternalSchedules(ScheduleSession):
 
         If ``is_retried`` is True, the run stays pending.
         """
-        stored, history = self.stored(name), put_history(name, claim.state, ended)
+        stored = self.stored(name)
+        history = put_history(name, claim.state, ended)
         await claim.release(lambda state: state.end(ended, is_retried), lambda _: history)
         if stored.claim == claim.token:
             await self._await_change(name, stored)

@@ -62,8 +62,12 @@ class Runner:
         ttl: float,
         job: Job,
     ) -> None:
-        self.name, self._timetable, self._missed, self._job = name, timetable, missed, job
-        self._context, self._runtime = context, context.runtime
+        self.name = name
+        self._timetable = timetable
+        self._missed = missed
+        self._job = job
+        self._context = context
+        self._runtime = context.runtime
         self._crashes_key = CRASHES + name
         self._offer = Offer(digest(repr(timetable)), now_ms(self._context))
         self._order: Order | None = None
@@ -112,13 +116,15 @@ class Runner:
 
         After a write, the watch tells of this change, or of a faster one.
         """
-        worker, now = self._worker, self._worker.clock.now_ms()
+        worker = self._worker
+        now = self._worker.clock.now_ms()
         order = self._order = self._find_order()
         if order is None:
             return LOOK_SECONDS
         item = worker.keys.get(STATE + self.name)
         state = None if item is None else State.decode(item.value)
-        wait, own = LOOK_SECONDS, self._timetable
+        wait = LOOK_SECONDS
+        own = self._timetable
         if order.newest == self._offer.digest and (state is None or state.timetable != own):
             wait = self._wait_for_turn(order.rank, now - self._offer.since)
             if not wait:
@@ -138,7 +144,9 @@ class Runner:
         return None
 
     async def _run_if_due(self, item: Item | None, state: State, order: Order) -> float:
-        worker, now, current = self._worker, self._worker.clock.now_ms(), state.current
+        worker = self._worker
+        now = self._worker.clock.now_ms()
+        current = state.current
         noted = worker.keys.get(self._crashes_key)
         crashes = Crashes.of(state, None if noted is None else noted.value)
         rank = (order.rank - state.failures) % order.processes  # a retry goes to the next one
@@ -184,7 +192,8 @@ class Runner:
     async def _record_crash(
         self, item: Item | None, state: State, crashed: Attempt, before: Crashes
     ) -> None:
-        now, crashed = self._worker.clock.now_ms(), evolve(crashed, error=INTERRUPTED)
+        now = self._worker.clock.now_ms()
+        crashed = evolve(crashed, error=INTERRUPTED)
         if self._job.options.rules.gives_up(state.counted_attempts, before.is_alone):
             crashed = evolve(crashed, ended=max(now, crashed.started), error=GIVEN_UP)
             state = state.end(crashed, is_retried=False)
@@ -194,7 +203,8 @@ class Runner:
 
     async def _store(self, read: Item | None, state: State, also: Operations = ()) -> bool:
         """Replace the state; return False if another process was faster."""
-        name, changes = self.name, [*put_state(self.name, state), *also]
+        name = self.name
+        changes = [*put_state(self.name, state), *also]
         return (
             await self._worker.writer.write(name, is_unchanged(name, read), changes)
         ).revision > 0
@@ -205,12 +215,13 @@ class Runner:
     # -- one attempt -----------------------------------------------------------------------------
 
     async def _attempt(self, item: Item | None, state: State, before: Crashes) -> None:
-        worker, lease, attempt, name = self._worker, self._worker.lease, state.current, self.name
+        worker = self._worker
+        lease = self._worker.lease
+        attempt = state.current
+        name = self.name
         assert lease is not None and attempt is not None
-        due, crashes = (
-            state.timetable.as_datetime(attempt.due),
-            Crashes(state.count, before.crashes),
-        )
+        due = state.timetable.as_datetime(attempt.due)
+        crashes = Crashes(state.count, before.crashes)
         claim = ScheduleClaim(worker, name, state, lease, lambda: self._job.is_stopping)
         also = self._put_crashes(crashes) if self._crashes_key in worker.keys else ()
         if not await claim.acquire(item, also):
@@ -294,7 +305,8 @@ class Runner:
             self._check(run)
 
     def _check(self, run: Run) -> None:
-        worker, item = self._worker, self._worker.keys.get(run.key)
+        worker = self._worker
+        item = self._worker.keys.get(run.key)
         if run._lease is not worker.lease:
             run._lose("its lease expired or was revoked")
         elif worker.revision >= run.token and (item is None or item.created != run.token):
@@ -304,7 +316,8 @@ class Runner:
         self, claim: ScheduleClaim, attempt: Attempt, crashes: Crashes, result: Result
     ) -> None:
         """Store the outcome.  That needs no lease, as long as no other attempt has started."""
-        state, rules = claim.state, self._job.options.rules
+        state = claim.state
+        rules = self._job.options.rules
         ended = attempt.started + round(result.seconds * 1000)
         retry_at = None if result.retry_in is None else ended + result.retry_in
         no_crash = replace(crashes, not_before=retry_at or 0, is_over=True)

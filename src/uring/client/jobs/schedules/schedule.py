@@ -59,7 +59,9 @@ class Schedule(Service):
             self._timetable = make_timetable(cron, every, zone, now_ms(self._context))
         if missed not in get_args(Missed):
             raise InvalidValue(f'missed must be "all", "last" or "none", not {missed!r}')
-        self._missed, self._ttl, self._options = missed, check_ttl(ttl), options
+        self._missed = missed
+        self._ttl = check_ttl(ttl)
+        self._options = options
         self._runner: Runner | None = None
 
     # -- running ---------------------------------------------------------------------------------
@@ -93,7 +95,8 @@ class Schedule(Service):
         """
         time = now_ms(self._context) if due is None else check_time("due", due)
         due = (self._timetable or Timetable(None, None, "UTC")).as_datetime(time)
-        name, token = self.name, check_number("token", token, 1)
+        name = self.name
+        token = check_number("token", token, 1)
         run = Run(self._context, None, RUN + name, name, run_id(name, time), due, 1, token)
         run.is_last_attempt = is_last_attempt
         return run
@@ -121,7 +124,8 @@ class Schedule(Service):
     async def _is_idle(self, calls: KeyCalls) -> bool:
         reads = [get_op(prefix + self.name) for prefix in (STATE, CRASHES, RUN)]
         stored, noted, claim = (await calls.txn(then=reads, repeatable=True)).results
-        state, now = State.of(stored), now_ms(self._context)
+        state = State.of(stored)
+        now = now_ms(self._context)
         if state is None:
             return False
         if claim is not None:

@@ -136,7 +136,8 @@ class ScheduleWorker(ScheduleSession):
 
     async def _on_offers(self) -> None:
         """Wake the schedules whose turn has come closer."""
-        runtime, began = self.runtime, self.runtime.seconds()
+        runtime = self.runtime
+        began = self.runtime.seconds()
         for count, each in enumerate(self._all(), 1):
             order = self.order(each.name)
             if order is None or order.is_more_urgent(each._order):

@@ -277,7 +277,8 @@ class _Pending:
 
     def _record_cancellation(self, old: Record | None) -> dict[str, str | None]:
         """Return the changes to the history.  The comparison also makes a failure read its key."""
-        name, history = self.change.name, self.history
+        name = self.change.name
+        history = self.history
         if not self.is_blind:
             revision = history.revision if history else 0
             self.comparisons.append(compare(self.keys.history + name, "revision", revision))
@@ -292,10 +293,8 @@ class _Pending:
         name = self.change.name
         if not self.is_blind:
             known = self.timer, self.claim
-            self.timer, self.claim = (
-                found.get(self.keys.timer + name),
-                found.get(self.keys.run + name),
-            )
+            self.timer = found.get(self.keys.timer + name)
+            self.claim = found.get(self.keys.run + name)
             self.history = found.get(self.keys.history + name)
             self.keep = 0 if self.skips_history else keep_of(found.get(self.keys.options))
             self.conflicts += known != (self.timer, self.claim)

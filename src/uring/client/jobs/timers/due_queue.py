@@ -263,7 +263,8 @@ class DueQueue:
             await self._runtime.sleep(RETRY_SECONDS)
 
     def _add_page(self, page: Page, changes: list[Change]) -> None:
-        self._cursor, self._last = page.cursor, page.items[-1].key if page.cursor else None
+        self._cursor = page.cursor
+        self._last = page.items[-1].key if page.cursor else None
         for item in page.items:
             self._add(item.key, item.value, item.revision)
         for each in changes:
@@ -282,7 +283,8 @@ class DueQueue:
                 self._shrink()
 
     def _add(self, key: str, value: Value, revision: int) -> None:
-        known, entry = self._known.get(key), Entry.decode(value)
+        known = self._known.get(key)
+        entry = Entry.decode(value)
         if known is not None:
             if known.revision >= revision:
                 return

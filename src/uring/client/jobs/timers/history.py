@@ -23,7 +23,8 @@ async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
     """Store the set's ``keep`` option, unless this client has already stored the same value."""
     known = context.state.shared(SetOptions)
     if keep is not None and known.get(keys.options) != (options := SetOptions(keep)):
-        key, value = keys.options, options.encode()
+        key = keys.options
+        value = options.encode()
         try:
             await context.calls.txn([compare(key, "value", value)], [], [put_op(key, value)])
         except DiskFull:  # which must not prevent a cancellation; the next call tries again
@@ -36,12 +37,14 @@ async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
 async def read_history(calls: KeyCalls, keys: Keys, name: str, now: int) -> list[PastRun]:
     reads = [get_op(keys.options), get_op(keys.history + name)]
     options, stored = (await calls.txn(then=reads, repeatable=True)).results
-    history, keep = History.of(stored) or History(), keep_of(options)
+    history = History.of(stored) or History()
+    keep = keep_of(options)
     return [_as_past_run(each) for each in history.since(now - keep)] if keep else []
 
 
 def _as_past_run(event: Event) -> PastRun:
-    local, data = Timetable(None, None, event.zone).for_display, None
+    local = Timetable(None, None, event.zone).for_display
+    data = None
     with suppress(msgspec.DecodeError, RecursionError):
         data = msgspec.json.decode(event.data)
     return PastRun(

@@ -96,11 +96,13 @@ class Timer(Generic[Data]):
 
 
 def as_timer(name: str, record: Record, data_type: DataType = UNTYPED) -> Timer:
-    timetable, error = record.timetable, record.error
+    timetable = record.timetable
+    error = record.error
     try:
         data, error = data_type.for_listing(record.decode_data(), error)
     except InvalidValue as problem:
-        data, error = None, str(problem)
+        data = None
+        error = str(problem)
     return Timer(
         name,
         timetable.for_display(record.due),

@@ -83,7 +83,9 @@ class Timers(Service, Generic[Data]):
         super().__init__(context)
         if "/" in check_name("the name of a set of timers", name, SET_NAME_BYTES_MAX):
             raise InvalidValue(f"the name of a set of timers cannot contain a slash: {name!r}")
-        self.name, self._keys, self._ttl = name, Keys(name), check_ttl(ttl)
+        self.name = name
+        self._keys = Keys(name)
+        self._ttl = check_ttl(ttl)
         self._keep = None if keep is None else math.ceil(check_delay("keep", keep) * 1000)
         self._data_type = DataType(data_type)
         self._worker: TimerWorker | None = None
@@ -236,7 +238,9 @@ class Timers(Service, Generic[Data]):
 
     async def retry_failed(self, prefix: str = "") -> int:
         """Retry all failed timers whose names start with ``prefix``, and return their count."""
-        index, cursor, count = self._keys.failed, None, 0
+        index = self._keys.failed
+        cursor = None
+        count = 0
         while True:
             page = await self._context.calls.page(
                 index + check_text("prefix", prefix), cursor, 1000
@@ -275,7 +279,9 @@ class Timers(Service, Generic[Data]):
     async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
         most = None if limit is None else check_number("limit", limit, 1)
-        prefix, cursor, found = self._keys.timer + check_text("prefix", prefix), None, []
+        prefix = self._keys.timer + check_text("prefix", prefix)
+        cursor = None
+        found = []
         while True:
             page = await self._context.calls.page(prefix, cursor, min(most or 1000, 1000))
             for item in page.items:
@@ -364,7 +370,8 @@ class Timers(Service, Generic[Data]):
         attributes of the same name.  ``due`` defaults to now.  The run's ``is_held`` is always
         True.
         """
-        now, after = job_time(self._context), 0 if due is None else None
+        now = job_time(self._context)
+        after = 0 if due is None else None
         plain = self._data_type.to_json(data)
         record = make_record(now, after, due, None, None, "UTC", "last", plain, concurrency_key)
         timer = as_timer(_check_name(name), record, self._data_type)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 LIVE = "schedules/live/"
 """The keys that all processes watch."""
-STATE, RUN, WORKER = f"{LIVE}state/", f"{LIVE}run/", f"{LIVE}worker/"
+STATE = f"{LIVE}state/"
+RUN = f"{LIVE}run/"
+WORKER = f"{LIVE}worker/"
 CRASHES = f"{LIVE}crashes/"
 HISTORY = "schedules/history/"
 REMOVED = "schedules/removed/"

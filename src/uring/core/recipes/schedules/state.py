@@ -146,14 +146,16 @@ class State:
             resumed = evolve(self.current, process=process, started=now)
             return evolve(self, current=resumed, is_snoozed=False)
         if self.current is not None:
-            state, due, attempt = self, self.current.due, self.current.attempt + 1
+            state = self
+            due = self.current.due
+            attempt = self.current.attempt + 1
         elif self.requested is not None:
-            state, due, attempt = evolve(self, requested=None), self._unused(self.requested), 1
+            state = evolve(self, requested=None)
+            due = self._unused(self.requested)
+            attempt = 1
         else:
-            due, attempt = (
-                self.next if missed == "all" else latest_due(self._after, self.next, now),
-                1,
-            )
+            due = self.next if missed == "all" else latest_due(self._after, self.next, now)
+            attempt = 1
             state = self.skip_until(due)
             free_since = self.last and self.last.ended
             if missed == "none" and due < max(offered_since, free_since or 0, now - LATE_MS):

@@ -20,7 +20,8 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
     """Return all schedules, from the live keys with their values; ``now`` is the wall clock."""
     states: dict[str, State] = {}
     crashes: dict[str, bytes] = {}
-    running, processes = set[str](), defaultdict[str, list[WorkerInfo]](list)
+    running = set[str]()
+    processes = defaultdict[str, list[WorkerInfo]](list)
     for name, value in live:
         with suppress(ValueError):  # somebody has stored something else
             key = name.decode()
@@ -57,10 +58,12 @@ def _view(
     workers: list[WorkerInfo],
     now: float,
 ) -> dict[str, Any]:
-    timetable, current = state.timetable, state.current
+    timetable = state.timetable
+    current = state.current
     next_due = state.next
     if current is not None and current.ended is None and current.started / 1000 > now + 1:
-        is_running, next_due = False, current.due  # it was claimed ahead of its time
+        is_running = False
+        next_due = current.due  # it was claimed ahead of its time
     not_before = 0 if is_running else _end_of_pause(state, crashes)
     waiting = [state.requested] if state.paused else [state.requested, state.next]
     if current is not None and not (is_running or state.paused):

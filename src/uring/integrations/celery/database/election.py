@@ -43,7 +43,9 @@ class Term:
         self, configuration: Configuration, leadership: Leadership, clock: JobClock
     ) -> None:
         prefix, self._ttl, client, _ = configuration
-        self._leadership, self._clock, self._progress_at = leadership, clock, time.monotonic()
+        self._leadership = leadership
+        self._clock = clock
+        self._progress_at = time.monotonic()
         self._heartbeat = client.schedule(
             prefix + ACTIVE_BEAT, every=HEARTBEAT_SECONDS, ttl=self._ttl
         )
@@ -95,7 +97,8 @@ class Candidate:
     ) -> None:
         prefix, ttl, client, _ = self._configuration = configuration
         self._election = client.election(ELECTION + prefix.removesuffix("/"), ttl)
-        self._prepare, self._work = prepare, work
+        self._prepare = prepare
+        self._work = work
         context = client._core._context
         self._clock = clock = process_loop().call(lambda: JobClock(context, lambda: None))
         self._following = process_loop().call(lambda: context.runtime.start(clock.follow()))

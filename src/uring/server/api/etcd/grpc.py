@@ -91,7 +91,8 @@ class GrpcCall(Stream):
         headers: dict[bytes, bytes],
     ) -> None:
         super().__init__(connection, number)
-        self._client, self._login = client, client.login
+        self._client = client
+        self._login = client.login
         self._metadata = headers
         self.needs_leader = headers.get(b"hasleader") == b"true"
         self._method = BY_NAME.get(headers.get(b":path", b""))
@@ -138,7 +139,8 @@ class GrpcCall(Stream):
 
     def _collect(self, data: bytes) -> None:
         """Handle the messages that are complete with ``data``."""
-        buffer, connection = self._buffer, self.connection
+        buffer = self._buffer
+        connection = self.connection
         buffer += data
         connection.incomplete += len(data)
         if connection.incomplete > connection.limits.backlog_bytes:
@@ -191,7 +193,8 @@ class GrpcCall(Stream):
 
     def _submit(self, call: SingleCommand, request: Any) -> None:
         """Do the same as :meth:`_respond`, in half the time."""
-        engine, command = self._login.engine(self._token), call.command(request)
+        engine = self._login.engine(self._token)
+        command = call.command(request)
         self._running += 1
         self.connection.running += 1
         engine.submit((command,), partial(self._answer, call, engine, request))
@@ -216,7 +219,8 @@ class GrpcCall(Stream):
 
     def _get(self, request: RangeRequest) -> None:
         """Do the same as :meth:`_respond`, in a third of the time."""
-        engine, query = self._login.engine(self._token), Range(*bounds(request.key, b""))
+        engine = self._login.engine(self._token)
+        query = Range(*bounds(request.key, b""))
         self._running += 1
         self.connection.running += 1
         engine.query((query,), partial(self._found, engine, request))
@@ -352,7 +356,8 @@ class GrpcCall(Stream):
         except EtcdError as error:
             self.end(error)
         else:
-            self._is_opening, self._waiting = False, None
+            self._is_opening = False
+            self._waiting = None
             self.received(b"")  # handle the requests that have come meanwhile
 
     # -- responses -------------------------------------------------------------------------------

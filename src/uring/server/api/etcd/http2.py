@@ -93,7 +93,8 @@ class Http2Protocol(Protocol):
         self.site.channels.discard(self)  # type: ignore[arg-type]
         if self._pong_call is not None:
             self._pong_call.cancel()
-        streams, self._streams = list(self._streams.values()), {}
+        streams = list(self._streams.values())
+        self._streams = {}
         for stream in streams:
             stream.drop()
             stream.closed()
@@ -122,7 +123,8 @@ class Http2Protocol(Protocol):
 
     def _end_frame(self) -> None:
         self._out.append(frame(Kind.DATA, 0, self._data_number, b"".join(self._data)))
-        self._data, self._data_size = [], 0
+        self._data = []
+        self._data_size = 0
 
     def flush_if_idle(self) -> None:
         if not self.running:
@@ -138,7 +140,8 @@ class Http2Protocol(Protocol):
 
     def _renew_allowance(self) -> None:
         if not (self.is_paused or self._is_closing):
-            was_used_up, self.allowance = self.allowance <= 0, TURN_BYTES
+            was_used_up = self.allowance <= 0
+            self.allowance = TURN_BYTES
             if was_used_up:
                 self._send_more(list(self._streams.values()))
 
@@ -193,7 +196,8 @@ class Http2Protocol(Protocol):
     # -- in --------------------------------------------------------------------------------------
 
     def dataReceived(self, data: bytes) -> None:
-        self._heard, self._is_pinged = self.site.now, False
+        self._heard = self.site.now
+        self._is_pinged = False
         self._buffer += data
         self.reads += 1
         if not self._is_queued:
@@ -231,18 +235,23 @@ class Http2Protocol(Protocol):
 
     def _parse(self) -> bool:
         """Handle complete frames.  Return whether further ones must wait for the next turn."""
-        data, position, turns = self._buffer, 0, self.site.turns
+        data = self._buffer
+        position = 0
+        turns = self.site.turns
         if not self._is_greeted:
             if len(data) < len(h2.PREFACE):
                 return False
             if not data.startswith(h2.PREFACE):
                 raise Http2Error(Reason.PROTOCOL_ERROR, "this is not HTTP/2")
-            self._is_greeted, position = True, len(h2.PREFACE)
-        received, handlers = len(data), self._HANDLERS
+            self._is_greeted = True
+            position = len(h2.PREFACE)
+        received = len(data)
+        handlers = self._HANDLERS
         try:
             while position + h2.HEAD_BYTES <= received:
                 high, low, kind, flags, number = h2.HEAD.unpack_from(data, position)
-                start, size = position + h2.HEAD_BYTES, high << 8 | low
+                start = position + h2.HEAD_BYTES
+                size = high << 8 | low
                 if size > h2.FRAME_BYTES:
                     raise Http2Error(Reason.FRAME_SIZE_ERROR, "the frame is too large")
                 if start + size > received:
@@ -332,7 +341,8 @@ class Http2Protocol(Protocol):
             return
         for name, value in h2.SETTING.iter_unpack(payload):
             if name == h2.INITIAL_WINDOW:
-                change, self.initial_window = value - self.initial_window, value
+                change = value - self.initial_window
+                self.initial_window = value
                 for stream in self._streams.values():
                     stream.window += change
                 self._check_window(value)
@@ -353,7 +363,8 @@ class Http2Protocol(Protocol):
     def _answer_pings(self) -> None:
         if self._pong_call is not None and self._pong_call.active():
             self._pong_call.cancel()
-        self._pong_call, self._next_pong = None, self.site.clock.seconds() + PONG_SECONDS
+        self._pong_call = None
+        self._next_pong = self.site.clock.seconds() + PONG_SECONDS
         pongs, self._pongs = self._pongs, []
         self.write(b"".join(pongs))
 

@@ -49,8 +49,10 @@ class HeaderDecoder:
             own = self._decoder.header_table = copy(shared)
             own.dynamic_entries = shared.dynamic_entries.copy()
             return headers
-        self._first, table = None, self._decoder.header_table.dynamic_entries
-        size, newest = len(table), table[0] if table else None
+        self._first = None
+        table = self._decoder.header_table.dynamic_entries
+        size = len(table)
+        newest = table[0] if table else None
         headers = dict(self._decoder.decode(block, raw=True))
         if size != len(table) or (table and table[0] is not newest):
             self._known.clear()

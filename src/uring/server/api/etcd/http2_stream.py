@@ -9,7 +9,9 @@ from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import Kind, Reason, frame
 from uring.request_handlers.client_limits import Limits
 
-_HEADERS, _DATA = int(Kind.HEADERS), int(Kind.DATA)  # members of an enum are slow to look up
+# Enum members are slow to look up.
+_HEADERS = int(Kind.HEADERS)
+_DATA = int(Kind.DATA)
 
 
 class Connection(Protocol):
@@ -111,7 +113,9 @@ class Stream:
 
     def _write_whole(self, headers: bytes, data: bytes, trailers: bytes) -> bool:
         """Send a whole response at once if that is possible, as it is for most."""
-        connection, number, size = self.connection, self.number, len(data)
+        connection = self.connection
+        number = self.number
+        size = len(data)
         fits = size <= self.window and size <= connection.window and size <= h2.FRAME_BYTES
         if not (fits and self.is_received) or connection.table_update:
             return False
@@ -127,7 +131,8 @@ class Stream:
 
     def write_data(self, data: bytes) -> None:
         """Do the same as ``write(b"", data)``, faster, and with fewer frames for small parts."""
-        connection, size = self.connection, len(data)
+        connection = self.connection
+        size = len(data)
         fits = size <= self.window and size <= connection.window and size <= h2.FRAME_BYTES
         if self._unsent or self.is_ended or not fits:
             self.write(b"", data)
@@ -138,7 +143,8 @@ class Stream:
 
     def send_more(self) -> None:
         """Send what the client accepts now."""
-        connection, unsent = self.connection, self._unsent
+        connection = self.connection
+        unsent = self._unsent
         while unsent:
             data = unsent[0]
             size = min(len(data), self.window, connection.window, h2.FRAME_BYTES)
@@ -148,7 +154,8 @@ class Stream:
                 unsent.popleft()
             else:
                 rest = memoryview(data)
-                data, unsent[0] = rest[:size], rest[size:]
+                data = rest[:size]
+                unsent[0] = rest[size:]
             self.window -= size
             connection.window -= size
             connection.allowance -= size

@@ -45,7 +45,9 @@ REQUESTS_MAX = 4096
 
 def split_requests(body: bytes) -> list[bytes]:
     """Return the JSON objects that follow each other in ``body``.  Raises TooManyFields."""
-    texts, start, depth = list[bytes](), 0, 0
+    texts = list[bytes]()
+    start = 0
+    depth = 0
     for number, token in enumerate(_TOKENS.finditer(body)):
         if number > REQUEST_FIELDS_MAX or len(texts) >= REQUESTS_MAX:
             raise TooManyFields
@@ -203,7 +205,8 @@ class JsonStream:
         while self._unsent:
             self.request.write(self._unsent.popleft())
         if error is not None:
-            status, text = HTTP_STATUS[error.code], str(error)
+            status = HTTP_STATUS[error.code]
+            text = str(error)
             about = {"grpc_code": error.code, "http_code": status, "message": text}
             about["http_status"] = replies.phrase(status).decode()
             self.request.write(msgspec.json.encode({"error": about}) + b"\n")

@@ -10,7 +10,8 @@ from uring.core.etcd_protocol.encoding import LongList, encode_number
 from uring.core.keyspace.records import LEASED, KeyValue
 
 _HEAD = struct.Struct(">QQI").unpack_from
-_HEAD_BYTES, _LEASED_HEAD_BYTES = 20, 28
+_HEAD_BYTES = 20
+_LEASED_HEAD_BYTES = 28
 _REVISION_MASK = (LEASED << 56) - 1
 _SMALL = [bytes((number,)) for number in range(128)]
 
@@ -27,13 +28,17 @@ def varint(number: int) -> bytes:
 
 def encode_key(tag: bytes, item: KeyValue) -> bytes:
     """Return a field with the message KeyValue of a client's key."""
-    record, key = item.record, item.name[1:]
+    record = item.record
+    key = item.name[1:]
     created, changed, version = _HEAD(record)
-    lease, start = b"", _HEAD_BYTES
+    lease = b""
+    start = _HEAD_BYTES
     if created > _REVISION_MASK:
-        created, start = created & _REVISION_MASK, _LEASED_HEAD_BYTES
+        created = created & _REVISION_MASK
+        start = _LEASED_HEAD_BYTES
         lease = encode_number(b"\x30", int.from_bytes(record[_HEAD_BYTES:start]))
-    size, revision = len(record) - start, varint(changed)
+    size = len(record) - start
+    revision = varint(changed)
     head = b"\x0a%b%b\x10%b\x18%b\x20%b%b" % (
         varint(len(key)),
         key,

@@ -51,9 +51,12 @@ def is_large(message: object) -> bool:
 
 async def encode_in_pieces(message: Message, clock: IReactorTime, as_json: bool) -> list[bytes]:
     """Return ``message`` as Protocol Buffers or as JSON."""
-    output, parts, size = _Output(), 0, 0
+    output = _Output()
+    parts = 0
+    size = 0
     for added in (_write_json if as_json else _write_protobuf)(message, output):
-        parts, size = parts + 1, size + added
+        parts += 1
+        size += added
         if parts >= TURN_PARTS or size >= TURN_BYTES:
             parts = size = 0
             await deferLater(clock, 0)
@@ -84,7 +87,8 @@ class _Output:
     def pieces(self) -> list[bytes]:
         if self._parts:
             self._pieces.append(b"".join(self._parts))
-            self._parts, self._joined = [], self.size
+            self._parts = []
+            self._joined = self.size
         return self._pieces
 
 

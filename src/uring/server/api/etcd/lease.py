@@ -61,7 +61,8 @@ async def time_to_live(
 
 
 async def leases(engine: Engine, request: m.Empty) -> m.LeaseLeasesResponse:
-    found, last = list[int](), 0
+    found = list[int]()
+    last = 0
     while True:
         (page,) = await read(engine, GetLeases(last, LEASES_SHOWN))
         found += [signed(holder.lease.id) for holder in page.items]

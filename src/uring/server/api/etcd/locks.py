@@ -82,7 +82,8 @@ class Turn:
             if isinstance(error, EtcdError) or error.definite:
                 self._idempotency_key = earlier
             raise
-        self._idempotency_key, self._created = "", result.revision if result.succeeded else 0
+        self._idempotency_key = ""
+        self._created = result.revision if result.succeeded else 0
 
 
 @define(eq=False)

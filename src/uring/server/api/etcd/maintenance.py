@@ -94,7 +94,9 @@ async def _alarms(engine: Engine) -> tuple[m.AlarmMember, ...]:
 
 async def hash_kv(engine: Engine, request: m.HashKVRequest) -> m.HashKVResponse:
     """Return a checksum of this node's keys; all nodes have the same one at the same revision."""
-    now, start, checksum = engine.position(), CLIENT, 0
+    now = engine.position()
+    start = CLIENT
+    checksum = 0
     revision = request.revision or now.revision
     while start:
         query = Range(start, ALL_KEYS_END, size=PAGE_BYTES, revision=revision)

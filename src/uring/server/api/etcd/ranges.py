@@ -71,10 +71,14 @@ class LargeRange:
         return await self._read_pages(is_wanted)
 
     async def _read_pages(self, is_wanted: Callable[[], bool]) -> RangeResponse:
-        query, page, self.first = self.query, self.first, None
+        query = self.query
+        page = self.first
+        self.first = None
         page = page or await self._read_page(query, is_wanted)
-        revision, count = query.revision or page.revision, page.count
-        items, size = deque(page.items), _size_of(page)
+        revision = query.revision or page.revision
+        count = page.count
+        items = deque(page.items)
+        size = _size_of(page)
         async with AsyncExitStack() as stack:
             has_lock = False
             while page.more and len(items) != query.limit:

@@ -196,7 +196,8 @@ class Watcher:
                 return False
         if batch[-1].has_more or self._parts is not None:
             return self._on_part(batch)
-        key, encoded = (self.selection, len(batch)), batch[0].encoded
+        key = (self.selection, len(batch))
+        encoded = batch[0].encoded
         responses: Responses | None = encoded.get(key)
         if responses is None:
             responses = encoded[key] = encode_responses(self.owner.engine, self.selection, batch)
@@ -206,7 +207,8 @@ class Watcher:
 
     def _on_part(self, batch: Sequence[Notification]) -> bool:
         """Encode a part of a large revision.  etcd sends all its events together."""
-        key, encoded = ("part", self.selection, len(batch)), batch[0].encoded
+        key = ("part", self.selection, len(batch))
+        encoded = batch[0].encoded
         if key not in encoded:
             encoded[key] = encode_part(self.selection, batch)
         parts = [*(self._parts or ()), *encoded[key]]
@@ -233,7 +235,8 @@ class Watcher:
         Clients then resume all watches of the stream, at another node if necessary.  If only the
         next changes of this watch were compacted, only this watch ends.
         """
-        oldest, self._parts = self.owner.engine.position().oldest_revision, None
+        oldest = self.owner.engine.position().oldest_revision
+        self._parts = None
         if resume is not None and resume < oldest:
             self.owner.watchers.pop(self.id, None)
             self._send(0, canceled=True, compact_revision=oldest)

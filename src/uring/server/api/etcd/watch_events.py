@@ -49,7 +49,8 @@ def encode_id(watch_id: int, is_json: bool) -> bytes:
 def encode_responses(
     engine: Engine, selection: Selection, batch: Sequence[Notification]
 ) -> Responses:
-    parts, responses = list(_parts(_selected(selection, batch), selection.may_split)), []
+    parts = list(_parts(_selected(selection, batch), selection.may_split))
+    responses = []
     for part in parts:
         is_last = part is parts[-1]
         revision = (batch if is_last or selection.may_split else part)[-1].revision
@@ -114,7 +115,8 @@ def _deleted(change: Change) -> KeyValue:
 
 def _encode_event(change: Change, with_previous: bool) -> bytes:
     """Return the same as ``encode(WatchResponse(events=(_event(...),)))``, faster."""
-    item, previous = change.kv, change.previous if with_previous else None
+    item = change.kv
+    previous = change.previous if with_previous else None
     new = encode(Event("DELETE", _deleted(change))) if item is None else encode_key(b"\x12", item)
     old = b"" if previous is None else encode_key(b"\x1a", previous)
     return b"".join((b"\x5a", varint(len(new) + len(old)), new, old))
@@ -122,13 +124,15 @@ def _encode_event(change: Change, with_previous: bool) -> bytes:
 
 def _parts(changes: Sequence[Change], may_split: bool) -> Iterator[list[Change]]:
     """Yield the changes for each response.  Only with ``may_split``, transactions are split."""
-    part, size = list[Change](), 0
+    part = list[Change]()
+    size = 0
     for _, group in groupby(changes, id if may_split else attrgetter("revision")):
         added = list(group)
         added_size = sum(len(each.name) + len(each.new) + len(each.old) for each in added)
         if part and size + added_size > RESPONSE_BYTES:
             yield part
-            part, size = [], 0
+            part = []
+            size = 0
         part += added
         size += added_size
     if part:

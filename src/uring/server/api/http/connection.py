@@ -93,7 +93,8 @@ class UringChannel(ExtensibleChannel):
                 return
             if len(self._unread) < self._needed:
                 return
-            data, self._unread = bytes(self._unread), b""
+            data = bytes(self._unread)
+            self._unread = b""
         elif self._asking:
             self._unread = bytearray(data)
             self._read_little()
@@ -189,7 +190,8 @@ class UringChannel(ExtensibleChannel):
     def _continue(self) -> None:
         if not self.is_transport_full:
             self.resume_reading()
-            data, self._unread = bytes(self._unread), b""
+            data = bytes(self._unread)
+            self._unread = b""
             self.dataReceived(data)
 
     def send(self, response: Response) -> None:
@@ -205,7 +207,8 @@ class UringChannel(ExtensibleChannel):
             # A folded header, which other servers might read differently (RFC 9112, 5.2).
             self.refuse_request()
         elif not self.requests and self.site.turns.is_over:
-            rest, self.unparsed = line + self.delimiter + self.unparsed, b""
+            rest = line + self.delimiter + self.unparsed
+            self.unparsed = b""
             self._queue(rest, False)
         else:
             super().lineReceived(line)

@@ -42,7 +42,8 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
     once = _single(headers, b"idempotency-key")
     if once is not None and not 0 < len(once.encode()) <= ONCE_KEY_BYTES_MAX:
         raise BadRequest(f"an Idempotency-Key must have 1 to {ONCE_KEY_BYTES_MAX} bytes")
-    match, none_match = _single(headers, b"if-match"), _single(headers, b"if-none-match")
+    match = _single(headers, b"if-match")
+    none_match = _single(headers, b"if-none-match")
     if match is not None and none_match is not None:
         raise BadRequest("send either If-Match or If-None-Match, not both")
     comparison: Condition | None = None

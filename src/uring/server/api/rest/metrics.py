@@ -107,7 +107,8 @@ class NodeCollector(Collector):
     bounds: Mapping[str, float]
 
     def collect(self) -> Iterator[core.Metric]:
-        status, gauges = self.engine.status(), self.engine.gauges()
+        status = self.engine.status()
+        gauges = self.engine.gauges()
         gauges["connections"], gauges["websockets"] = self.counts()
         yield core.InfoMetricFamily(
             "uring", "The node's version", {"version": str(status["version"])}
@@ -119,7 +120,8 @@ class NodeCollector(Collector):
         yield _gauge("has_leader", "Whether the node has a leader", status["leader"] is not None)
         yield _gauge("faults", "Number of faults in /status", len(status["faults"]))
         yield _labelled("limit", "Current value of each --limit", "name", self.bounds)
-        text, ends = "When a certificate file expires", self.engine.measures.certificates
+        text = "When a certificate file expires"
+        ends = self.engine.measures.certificates
         yield _labelled("certificate_expiry_timestamp_seconds", text, "file", ends)
         yield from self._measures()
         yield from self._peers()
@@ -141,7 +143,8 @@ class NodeCollector(Collector):
             values = {key: each[name] for key, each in details if name in each}
             yield _labelled(name, text, "name", values)
         crashes = self.engine.measures.partition_crashes
-        text, counter = "Worker crashes seen by this leader", core.CounterMetricFamily
+        text = "Worker crashes seen by this leader"
+        counter = core.CounterMetricFamily
         yield _labelled("partition_worker_crashes", text, "name", crashes, counter)
         text = "Partitions moved by this leader"
         moves = counter("uring_partition_moves", text, labels=["name", "reason"])

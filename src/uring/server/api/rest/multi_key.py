@@ -44,7 +44,8 @@ class MultiKeyRoutes(Routes):
         (result,) = await write(self.engine, command)
         if txn.size(result) <= replies.PIECES_BYTES:
             return respond(request, txn.outcome(result))
-        clock, pieces = request.channel.site.clock, []
+        clock = request.channel.site.clock
+        pieces = []
         for piece in txn.pieces(result):
             pieces.append(piece)
             await deferLater(clock, 0)

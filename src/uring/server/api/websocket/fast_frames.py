@@ -15,7 +15,8 @@ _LENGTH64 = struct.Struct(">Q")
 _HEAD16 = struct.Struct(">BBH")
 _HEAD64 = struct.Struct(">BBQ")
 
-_FINAL, _TEXT = 0x80, 0x01
+_FINAL = 0x80
+_TEXT = 0x01
 _FINAL_TEXT = _FINAL | _TEXT
 _MASKED = 0x80
 _MASKED16 = 0x80 | 126

@@ -200,7 +200,9 @@ class SessionProtocol(ExtensibleProtocol):
 
     def _parse(self, data: bytes) -> bytes:
         """Handle complete text frames, and pass other frames to autobahn.  Return the rest."""
-        session, turns, position = self.session, self.factory.turns, 0
+        session = self.session
+        turns = self.factory.turns
+        position = 0
         if (
             session is not None
             and self.state == self.STATE_OPEN
@@ -285,7 +287,9 @@ class SessionProtocol(ExtensibleProtocol):
         self._flushing = False
         if not self._replies or self._is_blocked or self.state != self.STATE_OPEN:
             return
-        replies, self._replies, self._held = self._replies, [], 0
+        replies = self._replies
+        self._replies = []
+        self._held = 0
         write_now(self.transport, text_frames(replies))
 
     def pauseProducing(self) -> None:
