@@ -1,7 +1,8 @@
-"""Configurations, and the changes that are allowed.
+"""Cluster configurations (who votes), and the valid transitions between them.
 
-A configuration has one majority, or two while it is joint (paper, section 6), and learners, which
-receive all entries but do not vote.
+A configuration consists of voters and of learners, which receive all entries but do not vote.
+During a membership change it can be *joint*: every decision then needs a majority of both the old
+(outgoing) and the new (incoming) voters (paper, section 6).
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ from uring.raft_node.raft.types import ConfChangeKind, ConfChangeSingle, ConfSta
 
 
 class ConfChangeError(ValueError):
-    """The current configuration does not allow a membership change."""
+    """A membership change is not valid in the current configuration."""
 
 
 @define
 class Configuration:
-    """The voters and the learners; the fields are those of :class:`ConfState`."""
+    """The cluster's voters and learners.  This is the mutable form of :class:`ConfState`."""
 
     incoming: set[int] = Factory(set)
     outgoing: set[int] = Factory(set)
@@ -32,7 +33,7 @@ class Configuration:
 
     @property
     def is_joint(self) -> bool:
-        """True if there are two majorities."""
+        """Whether decisions need a majority of both the incoming and the outgoing voters."""
         return bool(self.outgoing)
 
     @property
@@ -49,14 +50,14 @@ class Configuration:
         )
 
     def vote_result(self, votes: Mapping[int, bool]) -> VoteResult:
-        """Return the result of a vote: won if both majorities are, lost as soon as one is."""
+        """Tally ``votes``.  A joint vote is won if both halves are won, and lost if either is."""
         results = {vote_result(self.incoming, votes), vote_result(self.outgoing, votes)}
         if len(results) == 1:
             return results.pop()
         return VoteResult.LOST if VoteResult.LOST in results else VoteResult.PENDING
 
     def committed_index(self, acked: Mapping[int, int]) -> int:
-        """Return the greatest index that every majority has acknowledged."""
+        """Return the highest index acknowledged by a majority (of both halves, if joint)."""
         return min(committed_index(self.incoming, acked), committed_index(self.outgoing, acked))
 
 
@@ -66,10 +67,11 @@ Changed = tuple[Configuration, ProgressMap]
 
 @define
 class Changer:
-    """Creates new configurations from the current one, which it does not modify.
+    """Derives new configurations from the current one, without modifying it.
 
-    All methods raise :exc:`ConfChangeError`.  ``last_index`` is the first index that is sent to a
-    new member; the limits are those of its window.
+    All public methods raise :exc:`ConfChangeError` for an invalid change.  Replication to a new
+    member starts by probing at ``last_index``, and the ``max_inflight_*`` limits apply to the new
+    member's window of Appends.
     """
 
     config: Configuration
@@ -79,7 +81,7 @@ class Changer:
     max_inflight_bytes: int
 
     def enter_joint(self, auto_leave: bool, changes: Iterable[ConfChangeSingle]) -> Changed:
-        """Keep the current voters as the outgoing half, and apply ``changes`` to the incoming."""
+        """Enter a joint configuration of the current voters and the voters after ``changes``."""
         new = self._copy()
         if new.config.is_joint:
             raise ConfChangeError("config is already joint")
@@ -91,7 +93,10 @@ class Changer:
         return new._checked()
 
     def leave_joint(self) -> Changed:
-        """Remove the outgoing half; its voters in ``learners_next`` become learners."""
+        """Leave the joint configuration by dropping the outgoing voters.
+
+        Those in ``learners_next`` stay in the cluster as learners.
+        """
         new = self._copy()
         config = new.config
         progress = new.progress
@@ -108,7 +113,11 @@ class Changer:
         return new._checked()
 
     def simple(self, changes: Iterable[ConfChangeSingle]) -> Changed:
-        """Apply ``changes`` that add or remove at most one voter (thesis 4.1)."""
+        """Apply ``changes`` without a joint configuration.
+
+        This is safe only if at most one voter is added or removed, because every old majority then
+        overlaps every new one (thesis 4.1).
+        """
         new = self._copy()
         if new.config.is_joint:
             raise ConfChangeError("can't apply simple config change in joint config")
@@ -118,7 +127,7 @@ class Changer:
         return new._checked()
 
     def restore(self, conf_state: ConfState) -> Changed:
-        """Return the configuration of ``conf_state``, whatever the current one is."""
+        """Build the configuration described by ``conf_state``, ignoring the current one."""
         config = Configuration(
             set(conf_state.voters),
             set(conf_state.voters_outgoing),
@@ -132,7 +141,10 @@ class Changer:
         return new._checked()
 
     def _copy(self) -> Changer:
-        """Return a copy to change.  It shares the Appends in flight, which it does not change."""
+        """Return a copy of this changer that is safe to modify.
+
+        The :class:`Inflights` objects are shared, because a changer never modifies them.
+        """
         config = self.config
         return evolve(
             self,
@@ -149,7 +161,8 @@ class Changer:
     def _apply(self, changes: Iterable[ConfChangeSingle]) -> None:
         for change in changes:
             if change.node_id == 0:
-                # An application rejects a step of a committed change by setting its node to 0.
+                # The application can cancel a step of a committed change by setting its node id to
+                # 0.
                 continue
             if change.kind is ConfChangeKind.ADD_NODE:
                 self._make_voter(change.node_id)
@@ -180,7 +193,8 @@ class Changer:
             return
         self._remove(node)
         self.progress[node] = current
-        # A voter of the outgoing half becomes a learner only when the joint configuration ends.
+        # A node cannot be both a voter and a learner.  An outgoing voter still votes, so defer its
+        # demotion until the cluster leaves the joint configuration.
         if node in config.outgoing:
             config.learners_next.add(node)
         else:
@@ -200,12 +214,13 @@ class Changer:
             next=max(self.last_index, 1),
             inflights=Inflights(self.max_inflight_messages, self.max_inflight_bytes),
             is_learner=is_learner,
-            # Otherwise a check of the quorum could depose the leader before the node can respond.
+            # Count the new node as active.  Otherwise a quorum check could make the leader step
+            # down before the node has had a chance to respond.
             recent_active=True,
         )
 
     def _checked(self) -> Changed:
-        """Return the configuration and the progress if they are consistent."""
+        """Check that the configuration and the progress map are consistent, and return both."""
         config = self.config
         progress = self.progress
         if (

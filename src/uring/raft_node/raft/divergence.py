@@ -1,9 +1,12 @@
-"""Evidence that two logs of one cluster have diverged, which takes a lost or copied disk.
+"""Detection of logs that have diverged because a disk lost data or was restored from a copy.
 
-Raft assumes that a disk keeps what it has acknowledged.  If members start from older copies of
-their disks, they can commit other entries at the same indexes, even in a term that was used before.
-So entries are compared by their terms and by their checksums.  A follower that differs from its
-leader raises :exc:`LogDiverged` before it changes its log.  Neither knows whose disk is wrong.
+Raft assumes that a node never forgets what it has acknowledged.  If members restart from older
+copies of their disks, they can commit different entries at indexes that were already committed,
+even with the same term.  Raft's usual comparison of index and term cannot detect that, so this
+module also compares checksums.
+
+A follower whose log contradicts the leader's raises :exc:`LogDiverged` before it modifies its log.
+Neither node can tell which of the two disks is wrong.
 """
 
 from __future__ import annotations
@@ -20,9 +23,10 @@ from uring.raft_node.raft.storage import Compacted, Unavailable
 
 
 def checksum(log: RaftLog, index: int) -> int:
-    """Return the checksum of the last entry with data up to ``index``; 0 if the log has none.
+    """Return the checksum of the last non-empty entry up to ``index``, or 0 if there is none.
 
-    Empty entries are skipped, because they are equal in all logs that use the same term.
+    Empty entries are skipped because they cannot reveal a divergence: two logs that reuse a term
+    have identical empty entries.
     """
     if index <= log.last_index:
         for position in range(index, log.first_index - 1, -1):
@@ -33,7 +37,12 @@ def checksum(log: RaftLog, index: int) -> int:
 
 
 def check_position(log: RaftLog, index: int, term: int) -> None:
-    """Check that the leader's entry of ``term`` at ``index`` fits the committed entries."""
+    """Raise :exc:`LogDiverged` if the leader's entry contradicts this node's committed entries.
+
+    The leader has an entry with ``term`` at ``index``.  If this node has committed that index, the
+    terms must be equal.  Where there is no entry to compare with, because the index is compacted or
+    not yet committed, check only that terms do not decrease along the log.
+    """
     try:
         ours = log.term(min(index, log.committed))
     except Compacted:
@@ -49,7 +58,7 @@ def check_position(log: RaftLog, index: int, term: int) -> None:
 
 
 def check_append(log: RaftLog, message: Append) -> None:
-    """As a follower: compare the entries of ``message`` with those that the log has already."""
+    """Raise :exc:`LogDiverged` if an Append contradicts the entries in this follower's log."""
     check_position(log, message.prev_index, message.prev_term)
     if log.matches(message.prev_index, message.prev_term):
         _compare(message.prev_index, checksum(log, message.prev_index), message.prev_checksum)
@@ -72,34 +81,44 @@ def _differ(ours: int, theirs: int) -> bool:
 
 
 def is_disputed(log: RaftLog, message: AppendResponse) -> bool:
-    """As a leader: tell whether a follower acknowledges entries that this log does not have."""
+    """Return whether a follower is acknowledging entries that the leader's log does not have."""
     return message.index > log.last_index or bool(
         message.checksum and _differ(checksum(log, message.index), message.checksum)
     )
 
 
 def dispute(state: State, peer: Progress, index: int) -> None:
-    """As a leader: tell a follower that its committed entry at ``index`` is not from this log.
+    """Tell a follower that the entry it committed at ``index`` is not in the leader's log.
 
-    It is paused, because a follower of an earlier release would answer an Append in the same way.
+    A current follower raises :exc:`LogDiverged` when it receives the message.  A follower running
+    an earlier release does not, and would give the same response to every further Append, so
+    replication to it is paused.
     """
     peer.paused = True
     state.send(Heartbeat(to=peer.id, from_=state.id, term=state.term, disputed=index))
 
 
 def check_heartbeat(state: State, message: Heartbeat) -> None:
-    """As a follower: check the leader's view of this log, before the message changes the term."""
+    """Raise :exc:`LogDiverged` if a heartbeat shows that this node's log has diverged.
+
+    Call this before the node adopts the heartbeat's term, because the check compares the terms.
+    """
     if message.disputed:
         raise LogDiverged(
             "5.4.3", f"it has committed entry {message.disputed}, which is not in the leader's log"
         )
-    # The commit index is at most what this node has acknowledged, durably, in the leader's term.
+    # A heartbeat's commit index never exceeds what this node has durably acknowledged in the
+    # leader's term.  If it is past the end of the log, or is nonzero although this node has never
+    # been in that term, the disk has lost acknowledged writes.
     if message.commit > (state.log.last_index if message.term == state.term else 0):
         raise lost_entries(state.log.last_index, message.commit, message.from_)
 
 
 def lost_entries(last_index: int, index: int, witness: int) -> LogDiverged:
-    """Return the error of a node that ``witness`` has seen with the entries up to ``index``."""
+    """Return the error for a node whose log has lost entries that it had acknowledged.
+
+    The log ends at ``last_index``, but node ``witness`` has seen it reach ``index``.
+    """
     return LogDiverged(
         "5.3",
         f"it has lost entries that it had acknowledged: node {witness} has seen it with entry "

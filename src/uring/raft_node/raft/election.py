@@ -20,7 +20,7 @@ from uring.raft_node.raft.types import NOBODY, EntryKind, Role
 
 
 def become_follower(state: State, term: int, leader: int) -> None:
-    """Enter ``term`` as a follower of ``leader``, if it is known."""
+    """Become a follower in ``term``.  ``leader`` is :data:`NOBODY` if no leader is known."""
     state.reset(term)
     state.leader = leader
     state.role = Role.FOLLOWER
@@ -35,10 +35,12 @@ def _become_leader(state: State) -> None:
     own = state.progress[state.id]
     own.become_replicate()
     own.recent_active = True
-    # Any entry so far can be a membership change: none is proposed before all are applied.
+    # Only one membership change may be pending at a time, and any existing entry could be one.
+    # Rather than scan the log, refuse new changes until all existing entries are applied.
     state.pending_conf_index = state.log.last_index
     state.term_start = state.log.last_index + 1
-    # The first entry of the term commits the entries of earlier terms (paper, 5.4.2 and 8).
+    # Append an empty entry.  A leader can commit the entries of earlier terms only by committing an
+    # entry of its own term (paper, 5.4.2 and 8).
     append_entries(state, [(EntryKind.NORMAL, b"")])
 
 
@@ -46,11 +48,12 @@ def _become_leader(state: State) -> None:
 
 
 def campaign(state: State, transfer: bool = False) -> None:
-    """Start an election, with a PreVote if it is enabled, unless this node cannot campaign.
+    """Start an election if this node is eligible, beginning with a PreVote if that is enabled.
 
-    ``transfer`` is set if the leader asked for it: then a PreVote is not necessary.
+    ``transfer`` means that the leader is handing over leadership, so the PreVote is skipped.
     """
-    # With a membership change that is not applied, the requests would go to the wrong voters.
+    # Do not campaign while a committed membership change is unapplied.  The configuration is out of
+    # date, so the node would ask the wrong set of voters.
     if (
         state.role is not Role.LEADER
         and state.is_promotable
@@ -61,7 +64,7 @@ def campaign(state: State, transfer: bool = False) -> None:
 
 def _request_votes(state: State, pre: bool, transfer: bool = False) -> None:
     if pre:
-        # Neither the term nor the vote changes.
+        # A PreVote changes neither this node's term nor its vote.
         state.votes = {}
         state.leader = NOBODY
         state.role = Role.PRE_CANDIDATE
@@ -71,12 +74,14 @@ def _request_votes(state: State, pre: bool, transfer: bool = False) -> None:
         state.role = Role.CANDIDATE
     log = state.log
     term = state.term + pre
-    # A node that restarts can enter the same term again, and count late votes of this campaign.
-    # So its log must then still be as up to date as the requests say.
+    # In a real election, advertise only the durable part of the log.  The requests are sent before
+    # the new term is on disk, so after a crash this node can campaign in the same term again and
+    # count late votes from this campaign.  Those votes are valid only if the log that survived is
+    # as up to date as the requests claimed.
     last_index, last_term = (log.last_index, log.last_term) if pre else log.last_durable
     for voter in sorted(state.config.voters):
         if voter == state.id:
-            # The own vote counts when it is durable, like any other.
+            # The node's vote for itself counts only once it is durable, like any other vote.
             state.send_after_append(VoteResponse(to=voter, from_=voter, term=term, pre=pre))
             continue
         state.send(
@@ -96,7 +101,10 @@ def _request_votes(state: State, pre: bool, transfer: bool = False) -> None:
 
 
 def is_in_lease(state: State, message: Vote) -> bool:
-    """True if a leader was active too recently to vote for another node (thesis 4.2.3)."""
+    """Return whether to ignore a vote request because the leader was heard from recently.
+
+    This stops a removed or partitioned node from deposing a healthy leader (thesis 4.2.3).
+    """
     return (
         state.settings.check_quorum
         and not message.transfer
@@ -106,9 +114,10 @@ def is_in_lease(state: State, message: Vote) -> bool:
 
 
 def on_vote_request(state: State, message: Vote) -> None:
-    """Vote for the first candidate of a term whose log is at least as up to date as this one.
+    """Vote for the term's first candidate whose log is at least as up to date as this node's.
 
-    Learners vote too: a node that is asked is a voter, even if it has not applied that change yet.
+    A learner responds too.  Candidates ask only voters, so a learner that is asked has been
+    promoted, and has just not applied that membership change yet.
     """
     can_vote = (
         state.vote == message.from_
@@ -118,7 +127,8 @@ def on_vote_request(state: State, message: Vote) -> None:
     if not can_vote or not state.log.is_up_to_date(message.last_index, message.last_term):
         reject_vote(state, message)
         return
-    # The term of the request: a pre-candidate would ignore a response of a lower term.
+    # Respond with the request's term rather than this node's.  In a PreVote this node's term can be
+    # lower than the candidate's, and the candidate would ignore the response.
     state.send_after_append(
         VoteResponse(to=message.from_, from_=state.id, term=message.term, pre=message.pre)
     )
@@ -143,7 +153,10 @@ def reject_vote(state: State, message: Vote) -> None:
 
 
 def on_vote_response(state: State, message: VoteResponse) -> None:
-    """As a candidate: count the votes; ignore responses to the other type of campaign."""
+    """Count a vote, and act on the result of the election once it is decided.
+
+    Pre-candidates count only PreVote responses, and candidates count only real votes.
+    """
     if message.pre is not (state.role is Role.PRE_CANDIDATE):
         return
     if message.reject and _commit_by_rejection(state, message):
@@ -151,23 +164,27 @@ def on_vote_response(state: State, message: VoteResponse) -> None:
     state.votes.setdefault(message.from_, not message.reject)
     result = state.config.vote_result(state.votes)
     if result is VoteResult.LOST:
-        # The term of a lost PreVote was never entered.
+        # Keep the current term: a PreVote's ``message.term`` may be one this node never entered.
         become_follower(state, state.term, NOBODY)
     elif result is VoteResult.WON:
         if message.pre:
             _request_votes(state, pre=False)
         elif state.id in state.votes:
-            # With the votes of others alone, this node could lead, lose power before its own vote
-            # and term are durable, and win the same term again with another log (paper, 5.2).
+            # Wait for this node's own vote, which arrives once the term and vote are durable, even
+            # if the other votes already form a majority.  Otherwise the node could become leader,
+            # lose power, and then win the same term again and write different entries in it (paper,
+            # 5.2).
             _become_leader(state)
             broadcast_append(state)
 
 
 def _commit_by_rejection(state: State, message: VoteResponse) -> bool:
-    """Commit what the sender knows to be committed; True if that ends the campaign.
+    """Adopt the commit index in a vote rejection; return whether this aborts the campaign.
 
-    The sender can be a member whose removal this node has in its log, but does not know to be
-    committed.  It would never vote for this node if its log is longer, and cannot lead itself.
+    This resolves a deadlock.  The rejecting node may have been removed by a membership change that
+    this node has in its log, but does not know to be committed.  A removed node cannot become
+    leader, and if its log is longer it never grants its vote either.  Once this node commits and
+    applies the change, it no longer needs that vote.
     """
     if message.commit <= state.log.committed:
         return False
@@ -180,11 +197,11 @@ def _commit_by_rejection(state: State, message: VoteResponse) -> bool:
     return True
 
 
-# Staying a leader
+# Quorum check
 
 
 def check_quorum(state: State) -> None:
-    """As a leader: step down if no majority has responded since the last check (thesis 6.2)."""
+    """Make the leader step down if no majority has responded since the last check (thesis 6.2)."""
     active = {
         node: each.recent_active for node, each in state.progress.items() if not each.is_learner
     }
@@ -198,14 +215,18 @@ def check_quorum(state: State) -> None:
 
 
 def on_transfer_as_leader(state: State, message: TransferLeader) -> None:
-    """Send ``message.from_`` the missing entries, then TimeoutNow; refuse proposals meanwhile."""
+    """Start transferring leadership to ``message.from_``.
+
+    The leader brings the target's log up to date and then sends it TimeoutNow.  Proposals are
+    refused during the transfer, so that the target can catch up.
+    """
     peer = state.progress.get(message.from_)
     if peer is None or peer.is_learner or peer.id == state.lead_transferee:
         return
     state.lead_transferee = NOBODY
     if peer.id == state.id:
         return
-    # The leader gives up the transfer after an election time-out.
+    # Restart the timer, because the transfer is aborted after one election timeout.
     state.election_elapsed = 0
     state.lead_transferee = peer.id
     if peer.match == state.log.last_index:
@@ -215,11 +236,11 @@ def on_transfer_as_leader(state: State, message: TransferLeader) -> None:
 
 
 def on_transfer_as_follower(state: State, message: TransferLeader) -> None:
-    """Forward the request to the leader, if there is one."""
+    """Forward a leadership transfer request to the leader, if one is known."""
     if state.leader != NOBODY:
         state.send(replace(message, to=state.leader, term=state.term))
 
 
 def on_timeout_now(state: State, message: TimeoutNow) -> None:
-    """As a follower: campaign at once, because the leader transfers leadership to this node."""
+    """Start an election immediately, because the leader is handing leadership to this node."""
     campaign(state, transfer=True)

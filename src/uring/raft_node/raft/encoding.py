@@ -1,6 +1,7 @@
 """The binary encoding of log entries.
 
-The leader encodes an entry once.  Every log and every Append contain the same bytes.
+The leader encodes each entry once.  The resulting bytes, called the entry's *record*, are stored in
+every node's log and sent in every Append unchanged.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from zlib_ng.zlib_ng import crc32
 from uring.raft_node.raft.types import Entry, EntryKind
 
 _HEAD = struct.Struct(">QQBI")
-"""Term, index, kind, and the CRC-32 of these three and the data."""
+"""A record's header: term, index, kind, and a CRC-32 of those three fields and the data."""
 _CHECKED = struct.Struct(">QQB")
 _KINDS = {kind.value: kind for kind in EntryKind}
 
@@ -22,18 +23,18 @@ class DecodeError(ValueError):
 
 
 def seal(term: int, index: int, kind: EntryKind, data: bytes) -> Entry:
-    """Return an entry with its record: a head of 21 bytes, then ``data``."""
+    """Create an entry together with its encoded record: a 21-byte header, then ``data``."""
     crc = crc32(data, crc32(_CHECKED.pack(term, index, kind)))
     return Entry(term, index, kind, data, _HEAD.pack(term, index, kind, crc) + data)
 
 
 def checksum_of(entry: Entry) -> int:
-    """Return the CRC-32 in the record of ``entry``, or 0 if it has no record."""
+    """Return the CRC-32 stored in the entry's record, or 0 if the entry has no record."""
     return int.from_bytes(entry.record[_CHECKED.size : _HEAD.size])
 
 
 def decode_entry(record: bytes) -> Entry:
-    """Return the entry of ``record``, including the record.  Raises :exc:`DecodeError`."""
+    """Decode ``record`` into an entry and verify its checksum.  Raises :exc:`DecodeError`."""
     if len(record) < _HEAD.size:
         raise DecodeError(f"an entry of {len(record)} bytes is cut off")
     term, index, kind, crc = _HEAD.unpack_from(record)

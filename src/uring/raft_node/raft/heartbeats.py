@@ -1,4 +1,7 @@
-"""Heartbeats (paper, 5.2): they keep the leader in office, and carry its commit index."""
+"""Heartbeats, which stop followers from starting elections and carry the commit index.
+
+See section 5.2 of the paper.
+"""
 
 from __future__ import annotations
 
@@ -7,11 +10,12 @@ from uring.raft_node.raft.state import State
 
 
 def broadcast_heartbeat(state: State) -> None:
-    """Send a heartbeat to every member, which also confirms the waiting reads."""
+    """Send a heartbeat to every follower.  The responses also confirm pending reads."""
     context = state.reads.context()
     committed = state.log.committed
     for peer in state.peers:
-        # Not past the matching index: later entries of the follower may differ from this log.
+        # Cap the commit index at what the follower has acknowledged.  Beyond that, its entries may
+        # differ from the leader's, and it must not commit them.
         commit = min(peer.match, committed)
         state.send(
             Heartbeat(to=peer.id, from_=state.id, term=state.term, commit=commit, context=context)
@@ -20,7 +24,7 @@ def broadcast_heartbeat(state: State) -> None:
 
 
 def on_heartbeat(state: State, message: Heartbeat) -> None:
-    """As a follower: advance the commit index and respond."""
+    """Handle a heartbeat on a follower: advance the commit index and respond."""
     state.log.commit_to(message.commit)
     state.send(
         HeartbeatResponse(

@@ -1,6 +1,7 @@
-"""Invariants of Raft, checked wherever a bug could violate them.
+"""Runtime checks of Raft's invariants.
 
-After a violation, safety is lost or about to be lost: the node must stop and write nothing more.
+A violation means that consistency is lost or about to be lost, so the node must stop without
+writing anything more.
 """
 
 from __future__ import annotations
@@ -12,10 +13,13 @@ from uring.raft_node.raft.types import Entry, HardState
 
 
 class InvariantViolation(Exception):
-    """A state that Raft rules out; ``section`` is the place in the paper."""
+    """The node has reached a state that Raft rules out.
+
+    ``section`` is the section or figure of the Raft paper that states the violated rule.
+    """
 
     stops_node = True
-    """The node must stop, even if this error is caught."""
+    """Tells code that catches this exception that the node must still stop."""
 
     def __init__(self, section: str, text: str) -> None:
         super().__init__(f"{text} (Raft paper, {section})")
@@ -24,7 +28,10 @@ class InvariantViolation(Exception):
 
 
 class LogDiverged(InvariantViolation):
-    """A violation that a lost or copied disk explains; see ``divergence.py``."""
+    """An invariant violation caused by a disk that lost data or was restored from a copy.
+
+    See ``divergence.py``.
+    """
 
 
 def violated(section: str, text: str) -> NoReturn:
@@ -33,7 +40,7 @@ def violated(section: str, text: str) -> NoReturn:
 
 
 def check_hard_state(before: HardState, after: HardState) -> None:
-    """The term and the commit index never decrease, and a vote never changes within a term."""
+    """Check that the term and commit index never decrease, and a term's vote never changes."""
     if after.term < before.term:
         violated("figure 2", f"term fell from {before.term} to {after.term}")
     if after.term == before.term and before.vote not in (0, after.vote):
@@ -43,7 +50,10 @@ def check_hard_state(before: HardState, after: HardState) -> None:
 
 
 def check_contiguous(first: int, entries: Sequence[Entry]) -> None:
-    """Indexes have no gaps and terms never decrease; only the first and last entry are checked."""
+    """Check that ``entries`` start at ``first``, have no gaps, and do not decrease in term.
+
+    Only the first and the last entry are inspected.
+    """
     last = entries[-1]
     if entries[0].index != first or last.index != first + len(entries) - 1:
         violated(

@@ -1,12 +1,14 @@
-"""The log of a node: the durable part in storage, and the unstable entries in memory.
+"""A node's Raft log: durable entries in storage, followed by unstable entries in memory.
 
-Indexes, in order::
+An entry is *unstable* until the storage confirms that it is durable.  These invariants hold::
 
     first_index - 1 <= applied <= applying <= committed <= last_index
     offset - 1 <= in_progress - 1 <= last_index
 
-``offset`` is the index of the first unstable entry, ``in_progress`` that of the first entry that no
-Ready has contained yet.  Committed entries can be unstable: a majority of other nodes is enough.
+``applying`` is the last index handed to the state machine.  ``offset`` is the index of the first
+unstable entry, and ``in_progress`` is the index of the first entry that has not yet been handed to
+the storage in a Ready.  An entry can be committed while it is still unstable on this node, because
+the other nodes can form a majority on their own.
 """
 
 from __future__ import annotations
@@ -27,10 +29,10 @@ class RaftLog:
         self._unstable: list[Entry] = []
         self.last_index = storage.last_index()
         self.last_term = storage.term(self.last_index)
-        """The term of the last entry, or of the snapshot before an empty log."""
+        """The term of the last entry, or the snapshot's term if the log is empty."""
         self._offset = self._in_progress = self.last_index + 1
         self.snapshot: Snapshot | None = None
-        """A snapshot that is not yet installed."""
+        """A snapshot received from the leader that the storage has not yet installed."""
         self._snapshot_in_progress = False
         self.committed = self.applying = self.applied = storage.first_index() - 1
 
@@ -44,9 +46,9 @@ class RaftLog:
         return self._storage.first_index()
 
     def term(self, index: int) -> int:
-        """Return the term at ``index``, which can be just before the first entry.
+        """Return the term of the entry at ``index``, which can be as low as ``first_index - 1``.
 
-        Raises :exc:`Compacted` before that and :exc:`Unavailable` after the last entry.
+        Raises :exc:`Compacted` for a lower index, and :exc:`Unavailable` past the last entry.
         """
         if index == self.last_index:
             return self.last_term
@@ -55,28 +57,32 @@ class RaftLog:
                 raise Unavailable
             return self._unstable[index - self._offset].term
         if self.snapshot is not None:
-            # The snapshot replaces all entries that are still in storage.
+            # The pending snapshot supersedes all entries in storage, so do not read them.
             if index == self.snapshot.meta.index:
                 return self.snapshot.meta.term
             raise Compacted
         return self._storage.term(index)
 
     def matches(self, index: int, term: int) -> bool:
-        """True if the log has an entry of ``term`` at ``index``."""
+        """Return whether the log has an entry at ``index`` and its term is ``term``."""
         try:
             return self.term(index) == term
         except (Compacted, Unavailable):
             return False
 
     def is_up_to_date(self, index: int, term: int) -> bool:
-        """True if a log that ends in ``(index, term)`` is at least as up to date (paper, 5.4.1)."""
+        """Return whether a candidate's log is at least as up to date as this one (paper, 5.4.1).
+
+        ``index`` and ``term`` identify the candidate's last entry.
+        """
         return (term, index) >= (self.last_term, self.last_index)
 
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """Return the last entry at or before ``index`` whose term is at most ``term``.
+        """Return the index and term of the last entry up to ``index`` with a term <= ``term``.
 
-        A log with ``term`` at ``index`` or before it cannot agree with this one at a later index.
-        The returned term is 0 if it is unknown.
+        This is the last point at which this log could match another log that has ``term`` at
+        ``index``.  Terms never decrease along a log, so the other log has no higher term up to that
+        index.  The returned term is 0 if it is unknown, for example after compaction.
         """
         while index > 0:
             try:
@@ -89,9 +95,10 @@ class RaftLog:
         return 0, 0
 
     def slice(self, low: int, high: int, max_size: int) -> list[Entry]:
-        """Return entries ``low <= index < high`` up to ``max_size`` bytes, but at least one.
+        """Return the entries with ``low <= index < high``, limited to ``max_size`` bytes.
 
-        Raises :exc:`Compacted` if the first one is no longer there.
+        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` if it has
+        been compacted.
         """
         offset = self._offset
         if low >= offset:
@@ -105,13 +112,16 @@ class RaftLog:
         return limit_size([*entries, *self._unstable[: high - offset]], max_size)
 
     def newest_snapshot(self) -> Snapshot:
-        """Return the snapshot to send.  Raises :exc:`SnapshotTemporarilyUnavailable`."""
+        """Return the snapshot to send to a follower that needs compacted entries.
+
+        Raises :exc:`SnapshotTemporarilyUnavailable`.
+        """
         return self.snapshot if self.snapshot is not None else self._storage.snapshot()
 
     # Appending
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append ``entries``, and remove all entries at their indexes or later."""
+        """Append ``entries``, first truncating the log at the index of the first one."""
         first = entries[0].index
         if first <= self.committed:
             violated(
@@ -137,9 +147,10 @@ class RaftLog:
     def maybe_append(
         self, prev_index: int, prev_term: int, entries: Sequence[Entry], commit: int
     ) -> int | None:
-        """Append the entries of a leader, or return None if the logs differ at ``prev_index``.
+        """Append a leader's entries, and return the last index known to match the leader's log.
 
-        Returns the last index that is known to match (figure 2, AppendEntries, rules 2 to 5).
+        If this log has no entry with ``prev_term`` at ``prev_index``, change nothing and return
+        None.  This implements rules 2 to 5 of AppendEntries (paper, figure 2).
         """
         if not self.matches(prev_index, prev_term):
             return None
@@ -153,7 +164,7 @@ class RaftLog:
         return matched
 
     def _count_known(self, entries: Sequence[Entry]) -> int:
-        """Return how many of ``entries`` this log has already, up to the first conflict."""
+        """Return how many entries at the start of ``entries`` are already in this log."""
         for position, entry in enumerate(entries):
             if not self.matches(entry.index, entry.term):
                 return position
@@ -171,7 +182,7 @@ class RaftLog:
             self.committed = index
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Replace the whole log by ``snapshot``."""
+        """Discard the whole log and restart it after ``snapshot``."""
         meta = snapshot.meta
         self.committed = meta.index
         self._offset = self._in_progress = meta.index + 1
@@ -185,16 +196,16 @@ class RaftLog:
 
     @property
     def has_unstable(self) -> bool:
-        """True if there are unstable entries, in progress or not."""
+        """Whether any entries are not yet durable, including those being written."""
         return bool(self._unstable)
 
     @property
     def last_durable(self) -> tuple[int, int]:
-        """The index and the term of the last entry that is durable."""
+        """The index and term of the last durable entry."""
         return self._offset - 1, self.term(self._offset - 1)
 
     def has_next(self) -> bool:
-        """True if the next Ready has entries or a snapshot, to write or to apply."""
+        """Return whether the next Ready would have anything to write or to apply."""
         return (
             self._in_progress <= self.last_index
             or (self.applying < self.committed and self.has_next_committed())
@@ -202,25 +213,27 @@ class RaftLog:
         )
 
     def next_unstable(self) -> tuple[Entry, ...]:
-        """Return the entries that no Ready has contained yet."""
+        """Return the entries that have not yet been handed to the storage in a Ready."""
         started = self._in_progress - self._offset
         return tuple(self._unstable[started:] if started else self._unstable)
 
     def next_unstable_snapshot(self) -> Snapshot | None:
-        """Return the snapshot to install if no Ready has contained it yet."""
+        """Return the pending snapshot, unless it has already been handed to the storage."""
         return None if self._snapshot_in_progress else self.snapshot
 
     def accept_in_progress(self) -> None:
-        """Record that a Ready contains all unstable entries and the snapshot."""
+        """Mark all unstable entries and the pending snapshot as handed to the storage."""
         if self._unstable:
             self._in_progress = self.last_index + 1
         if self.snapshot is not None:
             self._snapshot_in_progress = True
 
     def stable_to(self, index: int, term: int) -> None:
-        """Record that entries up to ``index`` are durable if the entry there still has ``term``.
+        """Mark the entries up to ``index`` as durable.
 
-        The caller guarantees that no pending write overwrites them.
+        Do nothing if the entry at ``index`` does not have ``term``, which means that it was
+        replaced while it was being written.  The caller must ensure that no pending write will
+        overwrite the entries.
         """
         if index >= self._offset and self.matches(index, term):
             del self._unstable[: index + 1 - self._offset]
@@ -228,7 +241,7 @@ class RaftLog:
             self._in_progress = max(self._in_progress, self._offset)
 
     def stable_snapshot_to(self, index: int) -> None:
-        """Record that the snapshot at ``index`` is installed."""
+        """Record that the storage has installed the snapshot at ``index``."""
         if self.snapshot is not None and self.snapshot.meta.index == index:
             self.snapshot = None
             self._snapshot_in_progress = False
@@ -236,36 +249,39 @@ class RaftLog:
     # Applying
 
     def _max_appliable(self) -> int:
-        """Return the last index that can be applied: it is committed, and durable on this node."""
+        """Return the last index that is both committed and durable here, and so can be applied."""
         return self.committed if self.committed < self._offset else self._offset - 1
 
     def has_next_committed(self) -> bool:
-        """True if :meth:`next_committed` would return entries."""
-        # Entries must not be applied concurrently with a snapshot.
+        """Return whether :meth:`next_committed` would return any entries."""
+        # Hold entries back while a snapshot is pending: the state machine must not apply entries
+        # and install a snapshot concurrently.
         if self._applying_paused or self.snapshot is not None:
             return False
         return self.applying < self._max_appliable()
 
     def next_committed(self) -> tuple[Entry, ...]:
-        """Return the next entries to apply, within the limit."""
+        """Return the next committed entries to apply, limited by ``max_applying_size``."""
         if not self.has_next_committed():
             return ()
         room = self._max_applying_size - self._applying_size
         return tuple(self.slice(self.applying + 1, self._max_appliable() + 1, room))
 
     def accept_applying(self, index: int, size: int) -> None:
-        """Record that a Ready contains the entries up to ``index``, with ``size`` bytes."""
+        """Mark the entries up to ``index`` (``size`` bytes) as handed to the state machine."""
         if index > self.committed:
             violated("5.3", f"entry {index} is to be applied past commit index {self.committed}")
         self.applying = index
         self._applying_size += size
-        # Pause also if entries were held back: the next one would have exceeded the limit.
+        # Pause until some entries have been applied if the size limit is reached.  If the batch
+        # stops short of the last appliable entry, the next entry did not fit, which counts as
+        # reaching the limit.
         self._applying_paused = (
             self._applying_size >= self._max_applying_size or index < self._max_appliable()
         )
 
     def applied_to(self, index: int, size: int) -> None:
-        """Record that the entries up to ``index`` are applied, ``size`` bytes more than before."""
+        """Mark the entries up to ``index`` as applied, freeing ``size`` bytes of the limit."""
         if not self.applied <= index <= self.committed:
             violated("figure 2", f"applied {index} is not in [{self.applied}, {self.committed}]")
         self.applied = index
@@ -274,7 +290,7 @@ class RaftLog:
         self._applying_paused = self._applying_size >= self._max_applying_size
 
     def has_unapplied_conf_change(self) -> bool:
-        """True if a committed membership change is not applied yet."""
+        """Return whether the log has a membership change that is committed but not applied."""
         low = self.applied + 1
         high = self.committed + 1
         while low < high:

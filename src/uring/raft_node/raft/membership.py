@@ -26,9 +26,10 @@ _DECODER = msgspec.msgpack.Decoder(ConfChange)
 
 
 def encode_conf_change(change: ConfChange) -> bytes:
-    """Return the entry data for ``change``.
+    """Encode ``change`` as the data of a log entry.
 
-    For leaving a joint configuration it is empty, because a leader never refuses empty data.
+    Leaving a joint configuration is encoded as empty data, so that the limit on uncommitted data
+    can never block it.
     """
     return b"" if change == ConfChange() else msgspec.msgpack.encode(change)
 
@@ -42,10 +43,11 @@ def decode_conf_change(data: bytes) -> ConfChange:
 
 
 def propose_conf_change(state: State, change: ConfChange, kind: EntryKind) -> int:
-    """Propose ``change``, or an empty entry if it is not allowed now; return the index.
+    """Propose ``change``, or an empty entry if the change is not allowed yet; return the index.
 
-    Only one change is allowed at a time (thesis 4.1): the majorities of two may not overlap.
-    Raises :exc:`ProposalDropped`.
+    Only one change may be pending at a time.  With two, the majorities of the oldest and the newest
+    configuration might not overlap, and each could elect a leader (thesis 4.1).  Raises
+    :exc:`ProposalDropped`.
     """
     wants_leave = not change.changes
     is_allowed = (
@@ -58,10 +60,10 @@ def propose_conf_change(state: State, change: ConfChange, kind: EntryKind) -> in
 
 
 def apply_conf_change(state: State, change: ConfChange) -> ConfState:
-    """Apply ``change`` to the configuration and return the new one.
+    """Apply a committed membership change and return the new configuration.
 
-    Raises :exc:`ConfChangeError` if that is not possible.  Then the node must stop, because the
-    same entry is in the log of every node.
+    Raises :exc:`ConfChangeError` if the change is invalid.  The node must then stop: the entry is
+    committed, so it cannot be rejected any more.
     """
     config, progress = _changed(state, change)
     conf_state = state.install(config, progress)
@@ -69,13 +71,14 @@ def apply_conf_change(state: State, change: ConfChange) -> ConfState:
     if state.role is not Role.LEADER:
         return conf_state
     if own is None or own.is_learner:
-        # A leader that is removed manages the cluster until the change is committed (paper, 6),
-        # and a change is committed before it is applied.
+        # This leader has been removed or demoted.  It had to keep leading until the change was
+        # committed (paper, section 6).  Only committed changes are applied, so it can step down.
         if state.settings.step_down_on_removal:
             become_follower(state, state.term, NOBODY)
         return conf_state
     if maybe_commit(state):
-        # Fewer voters can have a higher committed index.
+        # The new set of voters has committed more entries, for example because the quorum is
+        # smaller.  Tell the followers.
         broadcast_append(state)
     else:
         for peer in state.peers:
@@ -86,7 +89,7 @@ def apply_conf_change(state: State, change: ConfChange) -> ConfState:
 
 
 def _changed(state: State, change: ConfChange) -> Changed:
-    """Return the new configuration; several changes need a joint one (thesis 4.3)."""
+    """Return the configuration after ``change``, using a joint one if needed (thesis 4.3)."""
     changer = state.changer()
     transition = change.transition
     if transition is ConfChangeTransition.AUTO and not change.changes:

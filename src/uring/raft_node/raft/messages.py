@@ -1,4 +1,4 @@
-"""The messages that the core takes and sends.
+"""The messages that the Raft core receives and sends.
 
 ``to`` and ``from_`` are node ids.  ``term`` is the sender's term, or 0 for messages that are local
 or forwarded (ReadIndex, TransferLeader).
@@ -20,9 +20,11 @@ class _Envelope(Struct, frozen=True, kw_only=True):
 
 
 class Append(_Envelope, frozen=True, kw_only=True):
-    """AppendEntries (figure 2); ``prev_index`` and ``prev_term`` precede the first entry.
+    """The AppendEntries request (paper, figure 2).
 
-    A probe has the checksum of the log up to there (see :mod:`uring.raft_node.raft.divergence`).
+    ``prev_index`` and ``prev_term`` identify the entry just before ``entries``.  While the leader
+    is probing for the point where the logs match, it also sends ``prev_checksum``, so that the
+    follower can detect different data at that point (see :mod:`uring.raft_node.raft.divergence`).
     """
 
     prev_index: int
@@ -33,10 +35,14 @@ class Append(_Envelope, frozen=True, kw_only=True):
 
 
 class AppendResponse(_Envelope, frozen=True, kw_only=True):
-    """The result of an Append: ``index`` is the last matching index, or the rejected one.
+    """A follower's response to an Append.
 
-    A rejection has the last place where the logs may agree (``hint_index``, ``hint_term``).  An
-    acknowledgement of entries that the leader has not sent has their ``checksum``.
+    On success, ``index`` is the last index at which the follower's log matches the leader's.  If
+    the follower acknowledges entries that the Append did not contain, it adds their ``checksum``
+    for the leader to verify.
+
+    On rejection, ``index`` is the rejected ``prev_index``, and ``hint_index`` and ``hint_term``
+    identify the last entry at which the logs could still match.
     """
 
     index: int
@@ -48,9 +54,11 @@ class AppendResponse(_Envelope, frozen=True, kw_only=True):
 
 
 class Vote(_Envelope, frozen=True, kw_only=True):
-    """RequestVote (figure 2); ``transfer`` is set if the leader asked for the campaign.
+    """The RequestVote request (paper, figure 2).
 
-    A PreVote (``pre``) changes no term; its ``term`` is the sender's next term (thesis 9.6).
+    ``transfer`` is set if the election is part of a leadership transfer.  ``pre`` marks a PreVote,
+    which only asks whether the sender could win.  It changes no node's term, and its ``term`` is
+    the one that the sender would campaign in (thesis 9.6).
     """
 
     last_index: int
@@ -60,9 +68,10 @@ class Vote(_Envelope, frozen=True, kw_only=True):
 
 
 class VoteResponse(_Envelope, frozen=True, kw_only=True):
-    """The result of a Vote; ``term`` is that of the request if the vote is granted.
+    """The response to a Vote.  If the vote is granted, ``term`` is the request's term.
 
-    A rejection has the index and term of the last entry that its sender knows to be committed.
+    In a rejection, ``commit`` and ``commit_term`` identify the last entry that the voter knows to
+    be committed.
     """
 
     pre: bool = False
@@ -72,9 +81,12 @@ class VoteResponse(_Envelope, frozen=True, kw_only=True):
 
 
 class Heartbeat(_Envelope, frozen=True, kw_only=True):
-    """``commit`` never exceeds the receiver's matching index; ``context`` identifies a read.
+    """The leader's periodic message to a follower.
 
-    ``disputed`` is an entry that the receiver has committed, and that the leader does not have.
+    ``commit`` is the leader's commit index, capped at the last index that the follower has
+    acknowledged.  ``context`` identifies the reads that wait for this round of heartbeats.
+    ``disputed``, if nonzero, is the index of an entry that the follower has committed but the
+    leader does not have.
     """
 
     commit: int = 0
@@ -83,26 +95,29 @@ class Heartbeat(_Envelope, frozen=True, kw_only=True):
 
 
 class HeartbeatResponse(_Envelope, frozen=True, kw_only=True):
-    """The response to a Heartbeat, with its ``context``, and the sender's commit index."""
+    """The response to a Heartbeat.  It echoes ``context`` and adds the follower's commit index."""
 
     context: bytes = b""
     committed: int = 0
 
 
 class InstallSnapshot(_Envelope, frozen=True, kw_only=True):
-    """The follower needs entries that the leader's log no longer has (figure 13)."""
+    """A snapshot for a follower that needs entries the leader has compacted (figure 13)."""
 
     snapshot: Snapshot
 
 
 class ReadIndex(_Envelope, frozen=True, kw_only=True):
-    """A request for a read index (thesis 6.4); ``context`` identifies it."""
+    """A request for the log index at which a linearizable read is safe (thesis 6.4).
+
+    ``context`` identifies the read, and is echoed in the response.
+    """
 
     context: bytes
 
 
 class ReadIndexResponse(_Envelope, frozen=True, kw_only=True):
-    """The read identified by ``context`` can be answered when ``index`` is applied."""
+    """The leader's response to a ReadIndex: serve the read once ``index`` has been applied."""
 
     index: int
     context: bytes
@@ -113,7 +128,7 @@ class TransferLeader(_Envelope, frozen=True, kw_only=True):
 
 
 class TimeoutNow(_Envelope, frozen=True, kw_only=True):
-    """The leader asks the receiver to campaign at once (thesis 3.10)."""
+    """The leader's request that the receiver start an election immediately (thesis 3.10)."""
 
 
 Message: TypeAlias = (
@@ -129,15 +144,16 @@ Message: TypeAlias = (
     | TransferLeader
     | TimeoutNow
 )
-"""The messages between nodes."""
+"""Any message that is sent between nodes."""
 
 
 class StorageAppendResponse(Struct, frozen=True, kw_only=True):
-    """A StorageAppend, and all before it, are durable.
+    """A local message: a StorageAppend and all earlier ones have become durable.
 
-    ``index`` and ``log_term`` are those of the last entry of the log at that time (0 if there is
-    nothing to acknowledge).  A response of an earlier ``term`` acknowledges no entries, since a
-    pending write may have overwritten them.
+    ``index`` and ``log_term`` identify the log's last entry at the time the write was requested, or
+    are 0 if there are no entries to acknowledge.  If the node's term has changed since ``term``,
+    the core does not mark the entries as durable, because a write that is still pending may
+    overwrite them.
     """
 
     to: int
@@ -148,7 +164,10 @@ class StorageAppendResponse(Struct, frozen=True, kw_only=True):
 
 
 class StorageApplyResponse(Struct, frozen=True, kw_only=True):
-    """The entries of a StorageApply are applied; ``size`` is theirs for limits."""
+    """A local message: the entries of a StorageApply have been applied.
+
+    ``size`` is the number of bytes that they count against ``max_committed_bytes_per_ready``.
+    """
 
     to: int
     entries: tuple[Entry, ...]
@@ -157,4 +176,4 @@ class StorageApplyResponse(Struct, frozen=True, kw_only=True):
 
 
 AnyMessage: TypeAlias = Message | StorageAppendResponse | StorageApplyResponse
-"""The messages that a core takes, including those of the local storage."""
+"""Any message that the core accepts, whether from a peer or from the local storage."""

@@ -1,7 +1,10 @@
-"""The leader's view of a follower: its matching index, and the flow control of Appends.
+"""The leader's record of each follower's replication progress, and flow control.
 
-The leader *probes* a follower with one Append at a time until it knows where the logs agree, then
-*replicates* to it with several Appends in flight, or waits until it has installed a *snapshot*.
+A follower is in one of three states:
+
+- *probe*: the leader sends one Append at a time, until it finds the index where the logs match.
+- *replicate*: the leader pipelines Appends, without waiting for each response.
+- *snapshot*: the leader sends no Appends until the follower has received a snapshot.
 """
 
 from __future__ import annotations
@@ -15,7 +18,8 @@ from attrs import Factory, define
 from uring.raft_node.raft.invariants import violated
 
 PROBES_MAX = 2
-"""How often a probe is sent with its entries.  The first one is often lost with a connection."""
+"""How many times an unanswered probe is sent with entries; further retries are empty.  It is more
+than one because the first probe is often lost when a connection drops."""
 
 
 class ProgressState(enum.Enum):
@@ -28,20 +32,23 @@ class ProgressState(enum.Enum):
 
 @define(eq=False)
 class Inflights:
-    """The window of unanswered Appends, limited by number and by size."""
+    """The sliding window of unacknowledged Appends to a follower, limited by count and bytes."""
 
     max_messages: int
     max_bytes: int
     bytes: int = 0
     _sent: deque[tuple[int, int]] = Factory(deque)
-    """The last index and the size of each Append."""
+    """The last entry index and the data size of each Append in flight, oldest first."""
 
     def __len__(self) -> int:
         return len(self._sent)
 
     @property
     def is_full(self) -> bool:
-        """True if no more entries can be sent; the last Append can exceed ``max_bytes``."""
+        """Whether the window has no room for another Append.
+
+        The Append that fills the window may take it past ``max_bytes``.
+        """
         return len(self._sent) >= self.max_messages or self.bytes >= self.max_bytes
 
     def add(self, last_index: int, size: int) -> None:
@@ -52,7 +59,7 @@ class Inflights:
         self.bytes += size
 
     def free_to(self, index: int) -> None:
-        """Remove the Appends whose last entry is at or before ``index``."""
+        """Remove the Appends that an acknowledgement up to ``index`` covers."""
         sent = self._sent
         while sent and sent[0][0] <= index:
             self.bytes -= sent.popleft()[1]
@@ -64,14 +71,17 @@ class Inflights:
 
 @define(eq=False)
 class Progress:
-    """The progress of one follower, or of the leader itself.
+    """The replication progress of one follower, or of the leader itself.
 
-    ``match`` is the last index known to agree with the leader's log, ``next`` the index of the next
-    entry to send; ``match < next`` always holds.  ``sent_commit`` is the last commit index that was
-    sent.  ``paused`` holds back Appends until the follower responds.  ``probes`` counts the
-    unanswered probes that had the entries from ``next`` on.  ``pending_snapshot`` is the index of
-    the snapshot that the follower has to install.  ``offered`` is the highest index that it can
-    have committed: the end of the log before this term, or the last entry that was sent since.
+    - ``match`` is the last index at which the follower's log is known to match the leader's.
+    - ``next`` is the index of the next entry to send.  ``match < next`` always holds.
+    - ``sent_commit`` is the commit index most recently sent to the follower.
+    - ``paused`` holds back further Appends until the follower responds.
+    - ``probes`` counts the unanswered probes that carried the entries starting at ``next``.
+    - ``pending_snapshot`` is the index of the snapshot that the follower has to install.
+    - ``offered`` is the highest index that the follower can legitimately have committed: the
+      leader's last index when it was elected, or the last index sent to the follower since.  A
+      higher commit index proves that the logs have diverged.
     """
 
     id: int
@@ -88,7 +98,7 @@ class Progress:
     offered: int = Factory(attrgetter("next"), takes_self=True)
 
     def reset(self, next_index: int, match: int) -> None:
-        """Start again at the beginning of a term."""
+        """Forget what is known about the follower, when the term or this node's role changes."""
         self.reset_state(ProgressState.PROBE)
         self.match = match
         self.next = next_index
@@ -104,19 +114,19 @@ class Progress:
         self.inflights.clear()
 
     def become_probe(self) -> None:
-        """Probe after the matching index, or after the snapshot that was sent successfully."""
+        """Start probing after ``match``, or after the snapshot if one was just delivered."""
         after = self.pending_snapshot if self.state is ProgressState.SNAPSHOT else 0
         self.reset_state(ProgressState.PROBE)
         self.next = max(self.match, after) + 1
         self.sent_commit = min(self.sent_commit, self.next - 1)
 
     def become_replicate(self) -> None:
-        """Send entries ahead of the responses, starting after the matching index."""
+        """Start pipelining Appends, beginning with the entry after ``match``."""
         self.reset_state(ProgressState.REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
-        """Wait until the snapshot at ``index`` is installed."""
+        """Stop sending Appends until the follower has the snapshot at ``index``."""
         self.reset_state(ProgressState.SNAPSHOT)
         self.pending_snapshot = index
         self.next = index + 1
@@ -124,13 +134,14 @@ class Progress:
         self.offered = max(self.offered, index)
 
     def sent_entries(self, count: int, size: int) -> None:
-        """Record an Append with ``count`` entries and ``size`` bytes of data."""
+        """Record that an Append with ``count`` entries and ``size`` bytes of data was sent."""
         self.offered = max(self.offered, self.next - 1 + count)
         if self.state is ProgressState.REPLICATE:
             if count:
                 self.next += count
                 self.inflights.add(self.next - 1, size)
-            # While the window is full, one empty Append at a time is sent as a probe.
+            # Pause while the window is full.  Each heartbeat response then lets one empty Append
+            # through, to check whether the earlier ones arrived.
             self.paused = self.inflights.is_full
         elif count:
             self.paused = True
@@ -139,11 +150,11 @@ class Progress:
             self.paused = True
 
     def can_bump_commit(self, commit: int) -> bool:
-        """True if sending ``commit`` could advance the follower's commit index."""
+        """Return whether sending ``commit`` could advance the follower's commit index."""
         return self.sent_commit < commit and self.sent_commit < self.next - 1
 
     def maybe_update(self, index: int) -> bool:
-        """Process an acknowledgement up to ``index``; False if it is outdated."""
+        """Record an acknowledgement up to ``index``.  Return False if it is stale."""
         if index <= self.match:
             return False
         self.match = index
@@ -153,14 +164,19 @@ class Progress:
         return True
 
     def maybe_decrease(self, rejected: int, hint: int) -> bool:
-        """Process the rejection of an Append after index ``rejected``; False if it is outdated."""
+        """Move ``next`` back after a rejected Append.  Return False if the rejection is stale.
+
+        ``rejected`` is the Append's ``prev_index``, and ``hint`` is the last index at which the
+        logs could still match.
+        """
         if self.state is ProgressState.REPLICATE:
             if rejected <= self.match:
                 return False
             self.next = self.match + 1
             self.sent_commit = min(self.sent_commit, self.next - 1)
             return True
-        # While probing, only one Append is in flight, so only its own rejection counts.
+        # The current probe has ``prev_index == next - 1``.  A rejection of any other index is a
+        # late response to an earlier Append.
         if self.next - 1 != rejected:
             return False
         self.next = max(min(rejected, hint + 1), self.match + 1)
@@ -171,10 +187,10 @@ class Progress:
 
     @property
     def has_room(self) -> bool:
-        """True if the next Append can have entries."""
+        """Whether flow control allows entries in the next Append.  If not, it is sent empty."""
         return self.probes < PROBES_MAX and not self.inflights.is_full
 
     @property
     def is_paused(self) -> bool:
-        """True if no Append can be sent now."""
+        """Whether the leader must hold back all Appends to this follower, even empty ones."""
         return self.paused or self.state is ProgressState.SNAPSHOT

@@ -1,4 +1,4 @@
-"""Majorities, single and joint (paper, section 6)."""
+"""Majority calculations for one set of voters.  A joint configuration combines two results."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import enum
 from collections.abc import Collection, Mapping
 
 EVERYTHING = 2**64 - 1
-"""The committed index of an empty majority, so that it never holds back the other one."""
+"""The commit index of an empty set of voters.  It is the largest possible index, so that outside a
+joint configuration the empty outgoing set never limits what is committed."""
 
 
 class VoteResult(enum.Enum):
@@ -27,7 +28,7 @@ def committed_index(voters: Collection[int], acked: Mapping[int, int]) -> int:
 
 
 def vote_result(voters: Collection[int], votes: Mapping[int, bool]) -> VoteResult:
-    """Return whether a majority has granted its vote, can still do so, or not."""
+    """Return WON if a majority voted yes, PENDING if that is still possible, otherwise LOST."""
     if not voters:
         return VoteResult.WON
     needed = len(voters) // 2 + 1

@@ -1,4 +1,4 @@
-"""A Raft node without a clock, a disk or a network: the interface of the core."""
+"""The public interface of the Raft core: a node without a clock, a disk or a network."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from uring.raft_node.raft.types import NOBODY, ConfChange, ConfState, EntryKind,
 
 
 class RawNode:
-    """A core, and the state that its last Ready contained.  Not re-entrant.
+    """One node's Raft state machine.  Feed it input, then collect its work with :meth:`ready`.
 
-    ``random`` is the only source of randomness.  Any method can raise :exc:`InvariantViolation`:
-    then the node must stop.
+    It is not re-entrant.  It is deterministic, with ``random`` as its only source of randomness.
+    Any method can raise :exc:`InvariantViolation`, after which the node must stop.
     """
 
     def __init__(self, settings: RaftSettings, storage: Storage, random: Random) -> None:
@@ -50,7 +50,7 @@ class RawNode:
 
     @property
     def leader_id(self) -> int:
-        """The leader of the current term, or :data:`NOBODY`."""
+        """The id of the current term's leader, or :data:`NOBODY` if none is known."""
         return self._state.leader
 
     @property
@@ -68,7 +68,7 @@ class RawNode:
 
     @property
     def last_index(self) -> int:
-        """The last index of the log, durable or not."""
+        """The index of the last log entry, which may not be durable yet."""
         return self._state.log.last_index
 
     @property
@@ -77,21 +77,21 @@ class RawNode:
 
     @property
     def conf_change_pending(self) -> bool:
-        """True if this leader has to apply a membership change before it accepts another one."""
+        """Whether this leader must apply a possible membership change before accepting another."""
         return self._state.pending_conf_index > self._state.log.applied
 
     @property
     def installing_snapshot(self) -> bool:
-        """True while an accepted snapshot is not durable."""
+        """Whether a snapshot from the leader has been accepted but is not yet durable."""
         return self._state.log.snapshot is not None
 
     @property
     def may_campaign(self) -> bool:
-        """Whether this node can campaign if it is a voter.
+        """Whether this node may start elections when it is a voter.
 
-        Set it to False while the applied configuration names an earlier node with the same id.
-        Otherwise, a node that replays the log after its disk was replaced could win an election of
-        an old configuration.
+        Set this to False while the applied configuration refers to a previous node with the same
+        id.  That happens when a node replays the log after its disk was replaced.  It would
+        otherwise act as a voter of an old configuration, and could win an election in it.
         """
         return self._state.may_campaign
 
@@ -100,13 +100,13 @@ class RawNode:
         self._state.may_campaign = may
 
     def status(self) -> Status:
-        """Return the state of this node, and on a leader the progress of all members."""
+        """Return this node's status, which on a leader includes every member's progress."""
         state = self._state
         progress = dict(sorted(state.progress.items())) if state.role is Role.LEADER else {}
         return Status(progress, state.lead_transferee, state.election_elapsed)
 
     def lacking(self, index: int) -> list[int]:
-        """As a leader: return the followers that have not acknowledged the entry at ``index``."""
+        """Return the followers that have not acknowledged the entry at ``index`` (leader only)."""
         return [peer.id for peer in self._state.peers if peer.match < index]
 
     # Input
@@ -116,18 +116,18 @@ class RawNode:
         step.tick(self._state)
 
     def campaign(self) -> None:
-        """Start an election, unless this node leads or cannot campaign."""
+        """Start an election, unless this node is already the leader or is not eligible."""
         election.campaign(self._state)
 
     def step(self, message: AnyMessage) -> None:
-        """Process a message of a peer or of the local storage."""
+        """Process a message from a peer or from the local storage."""
         if not isinstance(message, step.RESPONSES) or message.from_ in self._state.progress:
             step.step(self._state, message)
 
     def propose(self, *data: bytes) -> int:
-        """As a leader: append consecutive entries, all of them or none; return the last index.
+        """Append one entry per item of ``data``, all or none, and return the last index.
 
-        Raises :exc:`ProposalDropped`.
+        Only the leader accepts proposals.  Raises :exc:`ProposalDropped`.
         """
         return replication.propose(self._state, [(EntryKind.NORMAL, each) for each in data])
 
@@ -136,24 +136,24 @@ class RawNode:
     ) -> int:
         """Propose a membership change; see :meth:`propose`.
 
-        If it is not allowed now (because another one is pending, or the configuration is joint),
-        the leader appends an empty entry of kind NORMAL instead.
+        If the change is not allowed yet, because another one is pending or the configuration is
+        joint, the leader appends an empty NORMAL entry instead.
         """
         return membership.propose_conf_change(self._state, change, kind)
 
     def apply_conf_change(self, change: ConfChange) -> ConfState:
         """Apply a committed membership change and return the new configuration.
 
-        Raises :exc:`ConfChangeError` if the configuration does not allow it: then the node must
-        stop.
+        Raises :exc:`ConfChangeError` if the change is invalid, after which the node must stop.
         """
         return membership.apply_conf_change(self._state, change)
 
     def read_index(self, context: bytes) -> bool:
-        """Request the index at which a linearizable read can be answered.
+        """Request the index at which a linearizable read can be served.
 
-        A later Ready has a :class:`ReadState` with this ``context``, unless the leader changes or a
-        message is lost: then try again.  Returns False if no leader is known.
+        The result arrives in a later Ready, as a :class:`ReadState` with the same ``context``.  No
+        result arrives if the leader changes or a message is lost, so the caller must retry.
+        Returns False if no leader is known.
         """
         state = self._state
         if state.leader == NOBODY:
@@ -166,32 +166,39 @@ class RawNode:
         step.step(self._state, TransferLeader(to=self._state.id, from_=node))
 
     def step_down(self) -> None:
-        """As a leader: become a follower without a leader."""
+        """Give up leadership and become a follower in the same term.  Do nothing on a
+        non-leader.
+        """
         if self._state.role is Role.LEADER:
             election.become_follower(self._state, self._state.term, NOBODY)
 
     def forget_leader(self) -> None:
-        """As a follower: treat the leader as lost, without campaigning.
+        """Make a follower forget its leader, without starting an election.
 
-        The leader's lease forbids that: others could be elected before it ends.
+        The follower can then vote without waiting for the election timeout.  This does nothing if
+        reads rely on the leader's lease, because a new leader could be elected before the lease
+        expires.
         """
         if self._state.role is Role.FOLLOWER and not self._state.settings.read_only_lease:
             self._state.leader = NOBODY
 
     def report_unreachable(self, node: int) -> None:
-        """Report that a message to ``node`` was lost, and perhaps the Appends in flight too."""
+        """Report that a message to ``node`` was lost.
+
+        The Appends in flight may be lost too, so the leader goes back to probing that node.
+        """
         peer = self._state.progress.get(node)
         if self.is_leader and peer is not None and peer.state is ProgressState.REPLICATE:
             peer.become_probe()
 
     def report_snapshot(self, node: int, ok: bool) -> None:
-        """Report whether ``node`` has received a snapshot; required after each one."""
+        """Report whether ``node`` received its snapshot.  Call this after every InstallSnapshot."""
         snapshots.report_snapshot(self._state, node, ok)
 
     # Output
 
     def has_ready(self) -> bool:
-        """True if there is work for :meth:`ready`."""
+        """Return whether :meth:`ready` would return any work."""
         state = self._state
         return bool(
             state.messages
@@ -204,7 +211,7 @@ class RawNode:
         )
 
     def ready(self) -> Ready:
-        """Return the work since the last Ready."""
+        """Return the work that has accumulated since the previous call, which must then be done."""
         state = self._state
         soft_state = None
         shown = self._soft_state
@@ -245,8 +252,10 @@ class RawNode:
             return None
         has_unstable = log.has_unstable
         if has_unstable or snapshot is not None:
-            # The last unstable entry is acknowledged even if this write does not contain it: the
-            # response to the write that does is void after a change of term.
+            # Acknowledge the last unstable entry even if it was part of an earlier write.  The
+            # response to that write is ignored if the term has changed since, and the entry would
+            # then never be marked as durable.  Writes finish in order, so this one implies the
+            # earlier ones.
             responses.append(
                 StorageAppendResponse(
                     to=state.id,

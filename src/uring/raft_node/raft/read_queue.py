@@ -1,4 +1,4 @@
-"""Reads that wait until a majority confirms the leader (thesis 6.4)."""
+"""The queue of reads that wait for a majority to confirm this node's leadership (thesis 6.4)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _POSITION_BYTES = 8
 
 @frozen
 class ReadState:
-    """The read request ``context`` can be answered when the state machine has applied ``index``."""
+    """Permission to serve the read ``context`` once the state machine has applied ``index``."""
 
     index: int
     context: bytes
@@ -22,11 +22,12 @@ class ReadState:
 
 @define(eq=False)
 class ReadQueue:
-    """The waiting reads in order of arrival, each with the commit index at that time.
+    """Pending reads in arrival order, each with the commit index at the time it arrived.
 
-    Heartbeats carry the position of the last read, and their responses return it.  So one round
-    confirms all earlier reads, and contexts need not be unique.  Positions start again in each
-    term; responses of other terms are ignored before they get here.
+    Reads are numbered consecutively.  A heartbeat carries the newest read's number, or *position*,
+    and the response echoes it.  One round of heartbeats therefore confirms all earlier reads too,
+    and the reads' own contexts need not be unique.  Positions restart in each term, which is safe
+    because responses from other terms never reach this queue.
     """
 
     _waiting: deque[tuple[ReadIndex, int]] = Factory(deque)
@@ -38,18 +39,20 @@ class ReadQueue:
         return self._confirmed + len(self._waiting)
 
     def add(self, leader: int, request: ReadIndex, commit: int) -> None:
-        """Add a read at commit index ``commit``, confirmed by the leader itself."""
+        """Queue a read at commit index ``commit``, and count the leader's own confirmation."""
         self._waiting.append((request, commit))
         self._acked[leader] = self._newest
 
     def context(self) -> bytes:
-        """Return the context of a heartbeat that confirms all waiting reads."""
+        """Return the heartbeat context that covers all pending reads, or ``b""`` if none wait."""
         return self._newest.to_bytes(_POSITION_BYTES) if self._waiting else b""
 
     def acknowledge(
         self, node: int, context: bytes, config: Configuration
     ) -> list[tuple[ReadIndex, int]]:
-        """Process the response to a heartbeat; return the reads that it confirms, in order."""
+        """Record a heartbeat response; remove and return the reads that a majority has
+        confirmed.
+        """
         if len(context) != _POSITION_BYTES or not self._waiting:
             return []
         position = int.from_bytes(context)

@@ -1,4 +1,8 @@
-"""Linearizable reads, which a round of heartbeats confirms (thesis 6.4)."""
+"""Linearizable reads with the ReadIndex protocol (thesis 6.4).
+
+The leader notes its commit index, and then confirms with a round of heartbeats that it is still the
+leader.  The read is served once the state machine has applied that index.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +16,10 @@ from uring.raft_node.raft.types import NOBODY
 
 
 def on_read_as_leader(state: State, request: ReadIndex) -> None:
-    """Respond with the commit index when a quorum has confirmed that this node still leads."""
-    # This check comes before the shortcut for a single voter: after a restart, its commit index can
-    # be behind that of earlier responses, until the first commit of the new term.
+    """Respond with the commit index, once a quorum confirms that this node is still the leader."""
+    # Defer the read until the leader has committed an entry in its own term.  Even a single voter
+    # has to wait: after a restart, its commit index can be lower than one that it has already
+    # reported, so the read could be stale.
     if not state.committed_in_term():
         state.early_reads.append(request)
         return
@@ -26,7 +31,7 @@ def on_read_as_leader(state: State, request: ReadIndex) -> None:
 
 
 def release_early_reads(state: State) -> None:
-    """Process the reads that came before the first commit of the term."""
+    """Process the reads that were deferred until the leader's first commit in its term."""
     if state.early_reads and state.committed_in_term():
         early, state.early_reads = state.early_reads, []
         for request in early:
@@ -34,18 +39,18 @@ def release_early_reads(state: State) -> None:
 
 
 def on_read_as_follower(state: State, request: ReadIndex) -> None:
-    """Forward the request to the leader, or drop it if there is none: the client tries again."""
+    """Forward a read to the leader.  If no leader is known, drop it and let the client retry."""
     if state.leader != NOBODY:
         state.send(replace(request, to=state.leader))
 
 
 def on_read_response(state: State, message: ReadIndexResponse) -> None:
-    """As a follower: store the leader's response for the next Ready."""
+    """Queue the leader's response to a forwarded read for this follower's next Ready."""
     state.read_states.append(ReadState(message.index, message.context))
 
 
 def on_read_confirmed(state: State, message: HeartbeatResponse) -> None:
-    """As a leader: respond to the reads that a majority has confirmed."""
+    """Handle a heartbeat response by releasing the reads that a majority has confirmed."""
     for request, index in state.reads.acknowledge(message.from_, message.context, state.config):
         _respond(state, request, index)
 

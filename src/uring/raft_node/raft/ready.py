@@ -1,4 +1,4 @@
-"""The work that a core hands to its owner, and its status."""
+"""The output of the Raft core: batches of work for its owner, and a status report."""
 
 from __future__ import annotations
 
@@ -14,12 +14,14 @@ from uring.raft_node.raft.types import Entry, HardState, Snapshot, SoftState
 
 
 class StorageAppend(Struct, frozen=True, kw_only=True):
-    """Data to write, in the order of the Readies; deliver ``responses`` when it is durable.
+    """A request to write to the log.  Deliver ``responses`` once the write is durable.
 
-    ``hard_state`` is None if it has not changed.  A ``snapshot`` replaces the whole log, before
-    ``entries`` are appended.  Entries replace all entries at their indexes or later.  Responses to
-    this node are stepped into the core, others are sent to the peer.  Without responses the write
-    need not be synced.
+    Writes must be performed in the order of their Readies.  A ``snapshot`` replaces the whole log
+    and is written before ``entries``.  Entries overwrite the log from their first index on.
+    ``hard_state`` is None if it has not changed.
+
+    Pass responses addressed to this node to ``RawNode.step``, and send the others to their peers.
+    A write without responses does not need an fsync.
     """
 
     hard_state: HardState | None
@@ -29,10 +31,10 @@ class StorageAppend(Struct, frozen=True, kw_only=True):
 
 
 class StorageApply(Struct, frozen=True, kw_only=True):
-    """Entries to apply in order; afterwards, step ``responses`` into the core.
+    """Committed entries to apply in order.  Afterwards, pass ``responses`` to ``RawNode.step``.
 
-    Skip entries, and ``apply_conf_change`` for them, if a snapshot that was installed in the
-    meantime contains them.
+    If a snapshot was installed in the meantime, skip the entries that it covers, and do not call
+    ``apply_conf_change`` for them.
     """
 
     entries: tuple[Entry, ...]
@@ -43,7 +45,7 @@ class Ready(Struct, frozen=True, kw_only=True):
     """One batch of work; :mod:`uring.raft_node.raft` describes how to process it."""
 
     soft_state: SoftState | None
-    """The leader and the role, if one of them has changed."""
+    """The new leader and role, or None if neither has changed."""
     read_states: tuple[ReadState, ...]
     messages: tuple[Message, ...]
     append: StorageAppend | None
@@ -52,7 +54,7 @@ class Ready(Struct, frozen=True, kw_only=True):
 
 @frozen
 class Status:
-    """The state of a core at one moment; ``progress`` is empty unless it leads."""
+    """A node's Raft status at one moment.  ``progress`` is empty unless it is the leader."""
 
     progress: Mapping[int, Progress]
     lead_transferee: int

@@ -15,14 +15,17 @@ from uring.raft_node.raft.storage import Compacted, Unavailable, data_size
 from uring.raft_node.raft.types import NOBODY, Entry, EntryKind, ProposalDropped, Role
 
 Payload = tuple[EntryKind, bytes]
-"""The kind and the data of a proposed entry, which has no term and index yet."""
+"""The kind and data of a proposed entry, before the leader assigns its term and index."""
 
 
 # The leader's side
 
 
 def propose(state: State, payloads: Sequence[Payload]) -> int:
-    """As a leader: append and replicate; return the last index.  Raises :exc:`ProposalDropped`."""
+    """Append ``payloads`` to the leader's log, start replicating them, and return the last index.
+
+    Raises :exc:`ProposalDropped`.
+    """
     if state.role is not Role.LEADER:
         raise ProposalDropped("this node does not lead")
     if not payloads:
@@ -44,8 +47,10 @@ def append_entries(state: State, payloads: Sequence[Payload]) -> int:
     log = state.log
     term = state.term
     size = sum([len(data) for _, data in payloads])
-    # Empty data is always accepted (for the first entry of a term, and for leaving a joint
-    # configuration), and so is a single entry of any size if no other data is uncommitted.
+    # Two kinds of proposal are exempt from the size limit.  Empty entries must always succeed,
+    # because they start a term or leave a joint configuration.  A single entry is accepted if
+    # nothing else is uncommitted, because an entry larger than the limit could otherwise never be
+    # proposed.
     uncommitted = state.uncommitted_bytes
     is_alone = not uncommitted and len(payloads) == 1
     if size and not is_alone and uncommitted + size > state.settings.max_uncommitted_bytes:
@@ -55,7 +60,8 @@ def append_entries(state: State, payloads: Sequence[Payload]) -> int:
     log.append(
         [seal(term, index, kind, data) for index, (kind, data) in enumerate(payloads, start)]
     )
-    # The leader acknowledges the entries to itself when they are durable, like any follower.
+    # The leader's own copy counts toward the majority only once it is durable, so the leader sends
+    # itself an acknowledgement after the write, as a follower would.
     state.send_after_append(
         AppendResponse(to=state.id, from_=state.id, term=term, index=log.last_index)
     )
@@ -63,13 +69,16 @@ def append_entries(state: State, payloads: Sequence[Payload]) -> int:
 
 
 def broadcast_append(state: State) -> None:
-    """Send every member its missing entries, or the commit index in an empty Append."""
+    """Send each follower its missing entries, or an empty Append with the commit index."""
     for peer in state.peers:
         maybe_send_append(state, peer)
 
 
 def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) -> bool:
-    """Send an Append or a snapshot unless the follower is paused; True if one was sent."""
+    """Send ``peer`` an Append, or a snapshot if it needs compacted entries.
+
+    Return whether a message was sent.  Nothing is sent while flow control has paused the peer.
+    """
     if peer.is_paused:
         return False
     log = state.log
@@ -79,8 +88,10 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
     entries: Sequence[Entry] = ()
     try:
         prev_term = log.term(prev_index)
-        # Without room, only empty Appends are sent: a follower that was suspended answers hundreds
-        # of heartbeats at once.  If the entries were lost, the response to an empty one shows it.
+        # If flow control leaves no room, send the Append without entries.  Each heartbeat response
+        # can trigger an Append, and a follower that resumes after being suspended responds to
+        # hundreds of heartbeats in a burst.  An empty Append is enough to detect lost entries,
+        # because the follower rejects it.
         if prev_index < log.last_index and peer.has_room:
             entries = log.slice(peer.next, log.last_index + 1, state.settings.max_append_bytes)
     except (Compacted, Unavailable):
@@ -107,10 +118,11 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
 
 
 def maybe_commit(state: State) -> bool:
-    """Advance the commit index to the matching index of a majority; True if it has changed.
+    """Commit the entries that a majority has stored; return whether the commit index advanced.
 
-    Only entries of the leader's own term are committed by counting replicas (paper, 5.4.2 and
-    figure 8); earlier entries are committed with them.
+    Only entries of the leader's own term are committed by counting replicas.  An entry of an
+    earlier term can still be overwritten even though a majority has stored it (paper, 5.4.2 and
+    figure 8).  It is committed indirectly, together with the first entry of this term.
     """
     log = state.log
     acked = {node: peer.match for node, peer in state.progress.items()}
@@ -122,7 +134,7 @@ def maybe_commit(state: State) -> bool:
 
 
 def on_append_response(state: State, message: AppendResponse) -> None:
-    """As a leader: process the response of a follower to an Append."""
+    """Handle a follower's response to an Append, on the leader."""
     peer = state.progress.get(message.from_)
     if peer is None:
         return
@@ -132,7 +144,8 @@ def on_append_response(state: State, message: AppendResponse) -> None:
     elif divergence.is_disputed(state.log, message):
         divergence.dispute(state, peer, message.index)
     elif peer.maybe_update(message.index) or (
-        # An outdated index can still be the result of a probe: it shows where the logs agree.
+        # An acknowledgement that does not advance ``match`` still completes a probe, because it
+        # confirms where the logs match.
         peer.match == message.index and peer.state is ProgressState.PROBE
     ):
         _on_acknowledgement(state, peer, message.index)
@@ -144,7 +157,8 @@ def _on_acknowledgement(state: State, peer: Progress, index: int) -> None:
     elif peer.state is ProgressState.PROBE:
         peer.become_replicate()
     elif peer.match + 1 >= state.log.first_index:
-        # The log has all entries after any snapshot that the follower has installed.
+        # The follower was waiting for a snapshot, and has now caught up far enough that the
+        # leader's log has every entry it still needs.  Resume normal replication.
         peer.become_probe()
         peer.become_replicate()
     is_other = peer.id != state.id
@@ -154,7 +168,7 @@ def _on_acknowledgement(state: State, peer: Progress, index: int) -> None:
     elif is_other and peer.can_bump_commit(state.log.committed):
         maybe_send_append(state, peer)
     if is_other and peer.next != state.log.last_index + 1:
-        # The window can have room for several messages now.
+        # The acknowledgement may have freed room for several Appends, so fill the window.
         while maybe_send_append(state, peer, send_if_empty=False):
             pass
     if peer.id == state.lead_transferee and peer.match == state.log.last_index:
@@ -162,10 +176,11 @@ def _on_acknowledgement(state: State, peer: Progress, index: int) -> None:
 
 
 def _on_rejection(state: State, peer: Progress, message: AppendResponse) -> None:
-    """Find the next index to probe (paper, end of 5.3: at most one probe for each term).
+    """Handle a rejected Append by probing at an earlier index.
 
-    The follower's entries before the hint have at most the hint's term, so the logs cannot agree
-    where this log has a later term.
+    The follower's entries up to ``hint_index`` have terms of at most ``hint_term``, so the leader
+    can skip all of its own entries with a higher term.  Finding the match then takes at most one
+    probe per term rather than one per entry (paper, end of 5.3).
     """
     probe = message.hint_index
     if message.hint_term:
@@ -177,17 +192,20 @@ def _on_rejection(state: State, peer: Progress, message: AppendResponse) -> None
 
 
 def on_heartbeat_response(state: State, message: HeartbeatResponse) -> None:
-    """As a leader: resume the replication to an active follower, and confirm reads."""
+    """Handle a heartbeat response on the leader: resume replication and confirm pending reads."""
     peer = state.progress.get(message.from_)
     if peer is None:
         return
     if message.committed > peer.offered:
-        # This needs no entries to compare, so it comes before a snapshot replaces its data.
+        # The follower has committed an entry that cannot be from this leader's log, so the logs
+        # have diverged.  Detecting this from the index alone works even if the leader has compacted
+        # its log, and happens before a snapshot would overwrite the follower's data.
         divergence.dispute(state, peer, message.committed)
         return
     peer.recent_active = True
     peer.paused = False
-    # An empty Append is sent even without room, since all earlier Appends may be lost.
+    # Send an Append even if the window is full, in which case it is empty.  All Appends in flight
+    # may have been lost, and replication would then stall forever.
     if peer.match < state.log.last_index or peer.state is ProgressState.PROBE:
         maybe_send_append(state, peer)
     if message.context:
@@ -195,7 +213,7 @@ def on_heartbeat_response(state: State, message: HeartbeatResponse) -> None:
 
 
 def send_timeout_now(state: State, target: int) -> None:
-    """Ask ``target`` to campaign at once (thesis 3.10)."""
+    """Ask ``target`` to start an election immediately, to take over leadership (thesis 3.10)."""
     state.send(TimeoutNow(to=target, from_=state.id, term=state.term))
 
 
@@ -203,13 +221,15 @@ def send_timeout_now(state: State, target: int) -> None:
 
 
 def on_append(state: State, message: Append) -> None:
-    """As a follower: append the leader's entries, or respond with the place to probe next."""
+    """Handle an Append on a follower: store the entries, or reject them with a probing hint."""
     log = state.log
     is_next = message.prev_index == log.last_index and message.prev_term == log.last_term
     if message.prev_checksum or not is_next:
         divergence.check_append(log, message)
     if message.prev_index < log.committed:
-        # Outdated: everything up to the commit index matches already.
+        # The Append starts before this node's commit index.  Committed entries must already match
+        # the leader's, so acknowledge up to the commit index.  The checksum lets the leader verify
+        # that they do.
         _acknowledge(state, message.from_, log.committed, divergence.checksum(log, log.committed))
         return
     matched = log.maybe_append(

@@ -1,4 +1,4 @@
-"""Settings of a core: time-outs, limits and switches."""
+"""Settings of the Raft core: timeouts, limits and optional features."""
 
 from __future__ import annotations
 
@@ -10,35 +10,41 @@ NO_LIMIT = 2**64 - 1
 
 @frozen(kw_only=True)
 class RaftSettings:
-    """The settings of one core.  Raises :exc:`ValueError`.  Times are in ticks, sizes in bytes."""
+    """The settings of one Raft node.  Times are in ticks, and sizes are in bytes.
+
+    Invalid settings raise :exc:`ValueError`.
+    """
 
     node_id: int = field(validator=gt(0))
     election_ticks: int = 10
-    """A follower campaigns after one to two times this time without a leader (paper, 5.2)."""
+    """The election timeout.  A follower starts an election if it has not heard from a leader for a
+    random time between one and two times this value (paper, 5.2)."""
     heartbeat_ticks: int = field(default=1, validator=gt(0))
-    """The interval between heartbeats of a leader."""
+    """The number of ticks between a leader's heartbeats."""
     applied: int = field(default=0, validator=ge(0))
-    """The last index that the state machine has applied, after a restart."""
+    """On a restart, the last log index that the state machine has already applied."""
     max_append_bytes: int = field(default=1 << 20, validator=ge(0))
-    """The size of the entries in one Append; 0 means one entry at a time."""
+    """The maximum total size of the entries in one Append. 0 means one entry per Append."""
     max_inflight_messages: int = field(default=256, validator=gt(0))
-    """The number of unanswered Appends to one follower."""
+    """The maximum number of unacknowledged Appends per follower."""
     max_inflight_bytes: int = 16 << 20
-    """The size of the data in unanswered Appends to one follower."""
+    """The maximum bytes of entry data in unacknowledged Appends, per follower."""
     max_uncommitted_bytes: int = field(default=64 << 20, validator=gt(0))
-    """A leader refuses proposals while it has more uncommitted data than this."""
+    """The leader refuses proposals that would take its uncommitted data above this size."""
     max_committed_bytes_per_ready: int = field(default=4 << 20, validator=gt(0))
-    """The size of the entries that are being applied."""
+    """The maximum total size of entries handed to the state machine but not yet applied."""
     check_quorum: bool = True
-    """A leader steps down if no majority responds within an election time-out (thesis 6.2)."""
+    """Whether a leader steps down if no majority responds within an election timeout
+    (thesis 6.2)."""
     pre_vote: bool = True
-    """Check that an election could be won before increasing the term (thesis 9.6)."""
+    """Whether a node checks that it could win before it increments its term (thesis 9.6)."""
     read_only_lease: bool = False
-    """Answer reads from the leader's lease, without a round of heartbeats (thesis 6.4.1)."""
+    """Whether the leader relies on its lease for reads, instead of confirming its leadership with a
+    round of heartbeats (thesis 6.4.1)."""
     disable_conf_change_validation: bool = False
-    """Do not check proposed membership changes against the current configuration."""
+    """Whether to skip checking proposed membership changes against the current configuration."""
     step_down_on_removal: bool = False
-    """A leader that applies its own removal or demotion becomes a follower."""
+    """Whether a leader becomes a follower when it applies its own removal or demotion."""
 
     def __attrs_post_init__(self) -> None:
         if self.election_ticks <= self.heartbeat_ticks:

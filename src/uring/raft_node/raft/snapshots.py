@@ -1,4 +1,7 @@
-"""Snapshots (paper, section 7): for followers that are too far behind, and installing one."""
+"""Sending snapshots to followers that need compacted entries, and receiving them.
+
+See section 7 of the paper.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from uring.raft_node.raft.types import Role, Snapshot
 
 
 def maybe_send_snapshot(state: State, peer: Progress) -> bool:
-    """As a leader: send the newest snapshot if the follower is active; True if it was sent."""
+    """Send ``peer`` the newest snapshot if it was recently active; return whether it was sent."""
     if not peer.recent_active:
         return False
     try:
@@ -26,20 +29,21 @@ def maybe_send_snapshot(state: State, peer: Progress) -> bool:
 
 
 def report_snapshot(state: State, node: int, ok: bool) -> None:
-    """As a leader: the transport reports whether the follower has received its snapshot."""
+    """Handle the transport's report of whether the follower ``node`` received its snapshot."""
     peer = state.progress.get(node)
     if state.role is not Role.LEADER or peer is None or peer.state is not ProgressState.SNAPSHOT:
         return
     if not ok:
-        # Otherwise the next probe would start after a snapshot that was never installed.
+        # Clear the snapshot's index, or the next probe would assume that the follower has it.
         peer.pending_snapshot = 0
     peer.become_probe()
-    # Wait for the response to the snapshot, or after a failure for that to the next heartbeat.
+    # Send no Appends until the follower acknowledges the snapshot or, if the transfer failed,
+    # responds to the next heartbeat.
     peer.paused = True
 
 
 def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
-    """As a follower: restore the snapshot if it is newer than the log, and acknowledge it."""
+    """Handle a snapshot on a follower: restore it if it is ahead of the log, and acknowledge it."""
     log = state.log
     meta = message.snapshot.meta
     divergence.check_position(log, meta.index, meta.term)
@@ -56,7 +60,7 @@ def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
 
 
 def _restore(state: State, snapshot: Snapshot) -> bool:
-    """Replace the log and the configuration by ``snapshot``; False if that is not necessary."""
+    """Replace the log and the configuration with ``snapshot``; return False if it is not used."""
     meta = snapshot.meta
     log = state.log
     if meta.index <= log.committed:
@@ -65,7 +69,8 @@ def _restore(state: State, snapshot: Snapshot) -> bool:
     if state.id not in (*members.voters, *members.learners, *members.voters_outgoing):
         return False
     if log.matches(meta.index, meta.term):
-        # The log has all of these entries (figure 13, rule 6): only the commit index is new.
+        # The log already has every entry that the snapshot covers.  Keep the log, and only advance
+        # the commit index (figure 13, rule 6).
         log.commit_to(meta.index)
         return False
     log.restore(snapshot)

@@ -1,7 +1,8 @@
-"""The state of one core, and the changes that several topics make to it.
+"""The mutable state of the Raft core, and the updates that several modules share.
 
-The topics (election, replication, snapshots, membership, reads, ...) are functions on this state;
-:mod:`uring.raft_node.raft.step` dispatches each message to one of them.
+Elections, replication, snapshots, membership changes and reads are implemented in their own
+modules, as functions that take this state.  :mod:`uring.raft_node.raft.step` dispatches each
+message to one of these functions.
 """
 
 from __future__ import annotations
@@ -23,12 +24,15 @@ from uring.raft_node.raft.types import NOBODY, ConfState, HardState, Role, SoftS
 
 @define(eq=False)
 class State:
-    """The state of one core between two calls.
+    """The in-memory Raft state of one node.
 
-    ``messages`` can be sent at once, ``after_append`` only when all entries and the hard state are
-    durable.  No membership change can be proposed before ``pending_conf_index`` is applied.
-    ``term_start`` is the index of the leader's first entry of its term.  ``uncommitted_bytes`` is
-    an estimate.  ``may_campaign`` is described at :attr:`RawNode.may_campaign`.
+    - ``messages`` are outgoing messages that can be sent immediately.
+    - ``after_append`` are outgoing messages that must wait until all current entries and the hard
+      state are durable.
+    - ``pending_conf_index`` must be applied before another membership change can be proposed.
+    - ``term_start`` is the index of the first entry that this leader appended in its term.
+    - ``uncommitted_bytes`` estimates the size of the leader's uncommitted entries.
+    - ``may_campaign`` is described at :attr:`RawNode.may_campaign`.
     """
 
     settings: RaftSettings
@@ -69,26 +73,29 @@ class State:
 
     @property
     def hard_state(self) -> HardState:
-        """The term, the vote and the commit index."""
+        """The state to persist: the term, the vote and the commit index."""
         return HardState(self.term, self.vote, self.log.committed)
 
     @property
     def is_promotable(self) -> bool:
-        """True if this node can campaign: it is a voter, and has no snapshot to install."""
+        """Whether this node can start an election: it is a voter with no snapshot pending."""
         own = self.progress.get(self.id)
         is_voter = own is not None and not own.is_learner
         return is_voter and self.may_campaign and self.log.snapshot is None
 
     def send(self, message: Message) -> None:
-        """Send ``message`` without waiting for any write."""
+        """Queue ``message`` to be sent without waiting for a disk write."""
         self.messages.append(message)
 
     def send_after_append(self, message: Message) -> None:
-        """Send ``message`` when the state that it depends on is durable (thesis 3.8)."""
+        """Queue ``message`` to be sent once the current log and hard state are durable.
+
+        Votes and acknowledgements are promises that must survive a crash (thesis 3.8).
+        """
         self.after_append.append(message)
 
     def install(self, config: Configuration, progress: ProgressMap) -> ConfState:
-        """Set the current configuration."""
+        """Make ``config`` the current configuration, and return its stored form."""
         self.config = config
         self.progress = progress
         self.peers = tuple(progress[node] for node in sorted(progress) if node != self.id)
@@ -96,7 +103,7 @@ class State:
         return self.conf_state
 
     def changer(self) -> Changer:
-        """Return a changer that starts from the current configuration."""
+        """Return a :class:`Changer` that derives new configurations from the current one."""
         return Changer(
             self.config,
             self.progress,
@@ -106,14 +113,14 @@ class State:
         )
 
     def restore_configuration(self, conf_state: ConfState) -> None:
-        """Replace the configuration by that of the disk or of a snapshot.
+        """Replace the configuration with one that was loaded from disk or from a snapshot.
 
-        Raises :exc:`ConfChangeError` if it is invalid.
+        Raises :exc:`ConfChangeError` if ``conf_state`` is invalid.
         """
         self.install(*self.changer().restore(conf_state))
 
     def reset(self, term: int) -> None:
-        """Clear the state of the previous role, and in a new term the vote."""
+        """Enter ``term`` and clear the previous role's state.  A new term also clears the vote."""
         if term < self.term:
             invariants.violated("figure 2", f"term would fall from {self.term} to {term}")
         if term != self.term:
@@ -135,15 +142,16 @@ class State:
         self.early_reads = []
 
     def committed_in_term(self) -> bool:
-        """True if this leader has committed an entry of its own term.
+        """Return whether this leader has committed an entry of its own term.
 
-        Before that, its commit index may be behind that of an earlier leader (paper, section 8).
+        Until it has, its commit index may be lower than a previous leader's, so a read at that
+        index could be stale (paper, section 8).
         """
         return self.log.committed >= self.term_start
 
 
 def initial(settings: RaftSettings, storage: Storage, random: Random) -> State:
-    """Return the state of a core that starts from ``storage``.
+    """Build a node's initial state from what is saved in ``storage``.
 
     Raises :exc:`InvariantViolation` or :exc:`ConfChangeError` if the storage is inconsistent.
     """
@@ -153,8 +161,9 @@ def initial(settings: RaftSettings, storage: Storage, random: Random) -> State:
     state.restore_configuration(conf_state)
     state.term = hard_state.term
     state.vote = hard_state.vote
-    # Applied or compacted entries were committed, even if the node crashed before it wrote the
-    # commit index: with asynchronous writes, no other step waits for that write.
+    # The saved commit index can be too low after a crash: it is written asynchronously, and
+    # applying and compacting do not wait for that write.  Any entry that was applied or compacted
+    # must have been committed, so count it as committed.
     log.commit_to(max(hard_state.commit, settings.applied))
     if settings.applied:
         log.applied_to(settings.applied, 0)

@@ -1,4 +1,8 @@
-"""Dispatch of messages and ticks to the rules, and the responses of the local storage."""
+"""Dispatch of messages and ticks to their handlers, by message type and the node's role.
+
+The term checks that apply to every message are here, as are the handlers for responses from the
+local storage.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ RESPONSES = (AppendResponse, HeartbeatResponse, ReadIndexResponse, VoteResponse)
 """Messages that are accepted only from members of the current configuration."""
 
 _TERMLESS = (ReadIndex, StorageApplyResponse, TransferLeader)
-"""Messages whose term can be 0."""
+"""The message types that are valid without a term (``term == 0``)."""
 
 _FROM_LEADER: dict[type, Rule] = {
     Append: replication.on_append,
@@ -53,9 +57,10 @@ _FROM_LEADER: dict[type, Rule] = {
 
 
 def _on_leader_message(state: State, message: FromLeader) -> None:
-    """Process a message that only the leader of this term sends; there is at most one (5.2)."""
+    """Handle a message that only the current term's leader can have sent."""
     if state.leader not in (NOBODY, message.from_):
-        # A voter has forgotten its vote.
+        # A term has at most one leader (paper, 5.2).  Two leaders mean that some node voted twice,
+        # because its disk lost the first vote.
         raise LogDiverged(
             "5.2", f"nodes {state.leader} and {message.from_} both lead term {state.term}"
         )
@@ -69,11 +74,12 @@ def _on_leader_message(state: State, message: FromLeader) -> None:
 
 
 def _on_storage_append(state: State, message: StorageAppendResponse) -> None:
-    """Record that entries or a snapshot are durable (thesis 10.2.1).
+    """Record that entries or a snapshot have become durable (thesis 10.2.1).
 
-    A response of an earlier term acknowledges no entries, because a pending write can replace them
-    by those of another leader.  A snapshot contains only committed entries, so its term is
-    irrelevant.
+    Entries are marked as durable only if the write was requested in the current term.  After a term
+    change, a pending write may be about to overwrite them with another leader's entries.  A
+    snapshot contains only committed entries, which are never replaced, so it is accepted in any
+    term.
     """
     if message.index and message.term == state.term:
         state.log.stable_to(message.index, message.log_term)
@@ -87,12 +93,12 @@ def _on_storage_apply(state: State, message: StorageApplyResponse) -> None:
     entries = message.entries
     if entries:
         _applied_to(state, entries[-1].index, message.size)
-    if state.uncommitted_bytes:  # only on a leader
+    if state.uncommitted_bytes:  # nonzero only on a leader
         state.uncommitted_bytes = max(0, state.uncommitted_bytes - data_size(entries))
 
 
 def _applied_to(state: State, index: int, size: int) -> None:
-    """Advance the applied index; leave a joint configuration that ends automatically."""
+    """Advance the applied index, and propose to leave an ``auto_leave`` joint configuration."""
     applied = max(index, state.log.applied)
     state.log.applied_to(applied, size)
     if (
@@ -100,8 +106,8 @@ def _applied_to(state: State, index: int, size: int) -> None:
         and state.config.auto_leave
         and applied >= state.pending_conf_index
     ):
-        # A leader that transfers leadership refuses this proposal.  This leader or the next one
-        # tries again when it applies more entries.
+        # The proposal is dropped during a leadership transfer.  That is harmless: this leader or
+        # its successor retries the next time it applies entries.
         with suppress(ProposalDropped):
             membership.propose_conf_change(state, ConfChange(), EntryKind.CONF_CHANGE_V2)
 
@@ -154,14 +160,18 @@ def step(state: State, message: AnyMessage) -> None:
 
 
 def _accept_higher_term(state: State, message: AnyMessage) -> bool:
-    """Enter the message's term if necessary (paper, 5.1); False if the message is ignored."""
+    """Handle a message's higher term (paper, 5.1); return False to ignore the message.
+
+    The node normally adopts the term and becomes a follower.  PreVotes do not change the term.
+    """
     if isinstance(message, Vote):
         if election.is_in_lease(state, message):
             return False
         if message.pre:
             return True
     if isinstance(message, VoteResponse) and message.pre and not message.reject:
-        # A granted PreVote has the term that this node enters if it wins.
+        # A granted PreVote echoes the term that this node proposed.  The node enters that term only
+        # once a majority has granted the PreVote.
         return True
     if isinstance(message, StorageAppendResponse | StorageApplyResponse):
         violated("5.1", f"this node wrote at term {message.term}, a later one")
@@ -171,18 +181,20 @@ def _accept_higher_term(state: State, message: AnyMessage) -> bool:
 
 
 def _on_lower_term(state: State, message: AnyMessage) -> None:
-    """Respond to a message of an earlier term, or ignore it (paper, 5.1)."""
+    """Handle a message from an earlier term.  Most of them are ignored (paper, 5.1)."""
     settings = state.settings
     if isinstance(message, StorageAppendResponse):
         _on_storage_append(state, message)
     elif isinstance(message, Append | Heartbeat) and (settings.check_quorum or settings.pre_vote):
-        # Otherwise the old leader would never learn of the new term: its followers ignore votes
-        # during its lease, and pre-votes increase no term.  This response makes it step down.
+        # Tell the old leader about the newer term, so that it steps down.  It would not find out
+        # from this node's campaigns: with check_quorum, nodes ignore vote requests while they have
+        # an active leader, and PreVotes never change the receiver's term.
         state.send_after_append(
             AppendResponse(to=message.from_, from_=state.id, term=state.term, index=0)
         )
     elif isinstance(message, Vote) and message.pre:
-        # The sender can be stuck with a shorter log and an old term: respond with the new one.
+        # Reject the PreVote explicitly, so that the sender learns the current term.  If it were
+        # ignored, the sender could stay stuck in its old term.
         election.reject_vote(state, message)
 
 
@@ -203,7 +215,8 @@ def _tick_leader(state: State) -> None:
         state.election_elapsed = 0
         if settings.check_quorum:
             election.check_quorum(state)
-        # A leadership transfer that takes this long has failed (thesis 3.10).
+        # Abort a leadership transfer that has not finished within an election timeout (thesis
+        # 3.10).
         state.lead_transferee = NOBODY
         if state.role is not Role.LEADER:
             return

@@ -1,4 +1,4 @@
-"""The interface of the durable log, and the sizes of entries."""
+"""The interface through which the core reads the durable log, and entry size helpers."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from uring.raft_node.raft.types import ConfState, Entry, HardState, Snapshot
 
 
 class Compacted(Exception):
-    """The index is before the first entry of the log: a snapshot is needed."""
+    """The requested entry has been compacted away, so only a snapshot covers it."""
 
 
 class Unavailable(Exception):
-    """The index is after the last entry of the log."""
+    """The requested index is past the end of the log."""
 
 
 class SnapshotTemporarilyUnavailable(Exception):
@@ -22,19 +22,22 @@ class SnapshotTemporarilyUnavailable(Exception):
 
 
 class Storage(Protocol):
-    """The durable part of the log."""
+    """Read access to the part of the Raft log that has been written to disk."""
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """Return the state that was saved last; both parts are empty on a new node."""
+        """Return the saved hard state and configuration.  Both are empty on a new node."""
 
     def entries(self, low: int, high: int, max_bytes: int) -> list[Entry]:
-        """Return entries ``low <= index < high`` up to ``max_bytes``, but at least one.
+        """Return the entries with ``low <= index < high``, limited to ``max_bytes`` in total.
 
-        Raises :exc:`Compacted` or :exc:`Unavailable`.
+        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` or
+        :exc:`Unavailable`.
         """
 
     def term(self, index: int) -> int:
-        """Return the term at ``index``, which can be ``first_index() - 1``."""
+        """Return the term of the entry at ``index``, which can be as low as
+        ``first_index() - 1``.
+        """
 
     def first_index(self) -> int:
         """Return the index of the first entry (1 for an empty log)."""
@@ -47,21 +50,24 @@ class Storage(Protocol):
 
 
 _VARINT = tuple((bits + 6) // 7 or 1 for bits in range(65))
-"""The size of a protobuf varint by the number of bits."""
+"""The size in bytes of a protobuf varint, indexed by the integer's bit length."""
 
 _HEAD_MAX = 35
-"""The maximum size of an entry without its data."""
+"""The most bytes that :func:`entry_size` adds to the length of an entry's data."""
 
 
 def entry_size(entry: Entry) -> int:
-    """Return the size of an entry for limits: that of its protobuf encoding in etcd."""
+    """Return the bytes that ``entry`` counts against size limits.
+
+    This is the size that the entry would have in etcd's protobuf encoding.
+    """
     size = 4 + _VARINT[entry.term.bit_length()] + _VARINT[entry.index.bit_length()]
     length = len(entry.data)
     return size + 1 + _VARINT[length.bit_length()] + length if length else size
 
 
 def data_size(entries: Sequence[Entry]) -> int:
-    """Return the size of the data in ``entries``."""
+    """Return the total length of the entries' data, without any encoding overhead."""
     size = 0
     for entry in entries:
         size += len(entry.data)
@@ -69,15 +75,15 @@ def data_size(entries: Sequence[Entry]) -> int:
 
 
 def entries_size(entries: Sequence[Entry]) -> int:
-    """Return the size of ``entries`` for limits."""
+    """Return the total bytes that ``entries`` count against size limits."""
     return sum(map(entry_size, entries))
 
 
 def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
-    """Return the longest prefix of at most ``max_bytes``, but at least one entry."""
+    """Return the longest prefix of ``entries`` that fits in ``max_bytes``, but at least one."""
     if len(entries) <= 1 or max_bytes >= NO_LIMIT:
         return entries
-    # Usually all entries are far below the limit, so that no exact size is needed.
+    # Fast path: if even an upper bound on the size fits, skip computing exact sizes.
     if data_size(entries) + _HEAD_MAX * len(entries) <= max_bytes:
         return entries
     total = 0

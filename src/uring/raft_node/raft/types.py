@@ -15,14 +15,15 @@ NOBODY = 0
 
 
 class Role(enum.Enum):
-    """The role of a node, by the names that /status shows."""
+    """A node's role in its current term.  The values are the names that /status shows."""
 
     FOLLOWER = "Follower"
     CANDIDATE = "Candidate"
     LEADER = "Leader"
     PRE_CANDIDATE = "PreCandidate"
 
-    __hash__ = object.__hash__  # Enum has a slow one; each message is dispatched by the role
+    # Enum's own hash is slow, and every message is dispatched by looking up the role.
+    __hash__ = object.__hash__
 
 
 class EntryKind(enum.IntEnum):
@@ -33,13 +34,14 @@ class EntryKind(enum.IntEnum):
     CONF_CHANGE_V2 = 2
 
 
-@define(unsafe_hash=True)  # frozen would take three times as long to create
+# Not frozen, because a frozen class takes three times as long to instantiate.
+@define(unsafe_hash=True)
 class Entry:
-    """An entry of the replicated log; ``data`` is opaque to the core.
+    """An entry of the replicated log.  The Raft core does not interpret ``data``.
 
-    ``record`` is the encoded form (see :mod:`uring.raft_node.raft.encoding`).  The disk and every
-    follower get the same bytes, so an entry is encoded only once.  Only tests of the core leave it
-    out.
+    ``record`` caches the encoded entry (see :mod:`uring.raft_node.raft.encoding`).  The same bytes
+    are written to disk and sent to every follower, so an entry is encoded only once.  ``record`` is
+    empty only in tests of the core.
     """
 
     term: int
@@ -50,7 +52,10 @@ class Entry:
 
 
 class HardState(Struct, frozen=True):
-    """The persistent state, to be durable before any response that depends on it (figure 2)."""
+    """The Raft state that must survive a restart (paper, figure 2).
+
+    It must be durable before the node sends a response that depends on it.
+    """
 
     term: int = 0
     vote: int = NOBODY
@@ -65,10 +70,12 @@ class SoftState:
 
 @frozen
 class ConfState:
-    """A configuration as it is stored; each field is a sorted tuple of node ids.
+    """The cluster membership in its stored form: sorted tuples of node ids.
 
-    ``voters_outgoing`` is empty outside a joint configuration.  ``learners_next`` are voters of the
-    outgoing half that become learners when the joint configuration ends.
+    During a joint configuration, ``voters`` holds the new voters and ``voters_outgoing`` the old
+    ones.  Otherwise ``voters_outgoing`` is empty.  ``learners_next`` are old voters that become
+    learners when the cluster leaves the joint configuration.  With ``auto_leave``, the leader
+    proposes to leave it without being asked.
     """
 
     voters: tuple[int, ...] = ()
@@ -89,14 +96,17 @@ class SnapshotMeta:
 
 @frozen
 class Snapshot:
-    """A snapshot; ``data`` is opaque to the core and need not contain the state itself."""
+    """A snapshot of the state machine.
+
+    The Raft core does not interpret ``data``, which need not contain the state itself.
+    """
 
     meta: SnapshotMeta = SnapshotMeta()
     data: bytes = b""
 
     @property
     def is_empty(self) -> bool:
-        """True for the placeholder that means "no snapshot" (index 0)."""
+        """Whether this is the placeholder that means "no snapshot" (index 0)."""
         return self.meta.index == 0
 
 
@@ -119,7 +129,7 @@ class ConfChangeTransition(enum.IntEnum):
 
 @frozen
 class ConfChangeSingle:
-    """A step of a membership change, for one node."""
+    """One step of a membership change, such as adding or removing a single node."""
 
     kind: ConfChangeKind
     node_id: int
@@ -127,9 +137,10 @@ class ConfChangeSingle:
 
 @frozen
 class ConfChange:
-    """A membership change; without ``changes`` it ends a joint configuration.
+    """A membership change.  Empty ``changes`` mean "leave the joint configuration".
 
-    ``context`` is opaque to the core; a node stores the member's address and the proposal's id.
+    The Raft core does not interpret ``context``. uring stores the member's address and the
+    proposal's id in it.
     """
 
     changes: tuple[ConfChangeSingle, ...] = ()
@@ -138,4 +149,8 @@ class ConfChange:
 
 
 class ProposalDropped(Exception):
-    """This node does not lead or is transferring leadership, or its log is too far ahead."""
+    """A proposal was not appended to the log.
+
+    For example, this node is not the leader, is transferring leadership, or has too much
+    uncommitted data.
+    """
