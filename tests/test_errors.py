@@ -30,10 +30,10 @@ WITHOUT_CODES = {
     "client/transport/treq_client.py": "OpenSSL",
     "etcd_engine/grpc/connection.py": "OpenSSL",
     "etcd_engine/health.py": "etcd",
-    "peers/tls.py": "OpenSSL",
-    "runtime/errors.py": "OpenSSL",
-    "store/directory.py": "LevelDB",
-    "store/failures.py": "LevelDB",
+    "raft_node/peers/tls.py": "OpenSSL",
+    "utils/runtime/errors.py": "OpenSSL",
+    "raft_node/store/directory.py": "LevelDB",
+    "raft_node/store/failures.py": "LevelDB",
 }
 """Modules that translate errors of a library which has nothing but texts."""
 

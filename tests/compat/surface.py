@@ -171,7 +171,7 @@ def metrics(text):
 
 def static_surface():
     """Return all lines but those of Python names and metrics."""
-    from uring.api.schema.websocket_messages import CONTROL, PROTOCOLS
+    from uring.request_handlers.websocket_messages import CONTROL, PROTOCOLS
 
     from uring import errors
     from uring.cli import exit_codes as codes
