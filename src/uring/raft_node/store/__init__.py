@@ -1,5 +1,5 @@
-"""The data directory: the journal, and a LevelDB database with the state and the log.
+"""A node's data directory: a journal, and a LevelDB database with the state and the Raft log.
 
-Start with ``state.py`` and ``log.py``.  ``README.md`` says how the other files work together, and
-``docs/internals/disk.md`` lists every key, and what remains after a crash.
+Start with ``state.py`` and ``log.py``.  ``README.md`` explains how the other files fit together.
+``docs/internals/disk.md`` lists every key, and describes what survives a crash.
 """

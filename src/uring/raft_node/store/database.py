@@ -1,4 +1,4 @@
-"""The open database of a data directory, which several threads read and write."""
+"""A data directory's open database, shared by the reactor and several other threads."""
 
 from __future__ import annotations
 
@@ -29,26 +29,30 @@ from uring.raft_node.store.value_log import Files, ValueLog, resolve
 from uring.utils.batching import batched
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
-"""The minimum number of keys for which an iterator is used, and the iterator's time-out."""
+""":meth:`Database.read_all` uses an iterator for SEEK_KEYS or more keys, and falls back to single
+reads if the iterator takes longer than SEEK_SECONDS."""
 PART_KEYS = 2048
-"""The keys for one iterator.  Many more could reach its time-out on a busy machine."""
+"""The maximum number of keys read with one iterator.  Many more could exceed SEEK_SECONDS on a busy
+machine."""
 KEY_SECONDS = 75e-6
-"""The time limit per key.  If an iterator exceeds it, iterators pause for 20 times the excess."""
+"""An iterator's CPU time budget per key.  After an iterator exceeds its budget, single reads are
+used instead for 20 times the excess."""
 READ_BYTES = 8 * MIB
-"""The size of the values at which a read of several keys ends."""
+"""A multi-key read stops early once its values add up to this many bytes."""
 UNLIMITED = b"\xff" * 8192
-"""Greater than all keys of the replicated state, which have little more than 4096 bytes."""
+"""A sentinel that sorts after every key of the state.  Real keys have little over 4096 bytes."""
 _CHUNK, _CHUNK_BYTES = 256, 4 * MIB
-"""The limits for the items that are read at once, while a gate is held."""
+"""The number of items and bytes that an iteration reads each time it takes the database's lock."""
 _LONG_CHUNKS = 8
-"""The chunks of a long iteration grow to this many times :data:`_CHUNK`, which saves seeks."""
+"""A long iteration grows its chunks to this multiple of :data:`_CHUNK` items, to save seeks."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
-"""The limits at the start of an iteration, because many callers need only the first items."""
+"""The limits for an iteration's first chunk.  They are small because many callers stop after the
+first few items."""
 _DATA_BYTES = len(DATA)
 
 
 class Source(NamedTuple):
-    """The source of an iteration: LevelDB or a snapshot of it, its value log, and its gaps."""
+    """What an iteration reads: LevelDB or a snapshot of it, the value files, and the known gaps."""
 
     db: Readable
     files: Files
@@ -56,23 +60,29 @@ class Source(NamedTuple):
 
 
 Reading = Callable[[], AbstractContextManager[Source]]
-"""Takes the gate of a source, and turns the errors of reads into :exc:`StoreFailed`."""
+"""A function returning a context manager that locks and provides a :class:`Source`, and converts
+read errors into :exc:`StoreFailed`."""
 
 
 @define(eq=False)
 class Database:
-    """An open LevelDB with its value log, which threads may use while a snapshot replaces them."""
+    """An open LevelDB and its value log.
+
+    Installing a Raft snapshot closes and replaces both.  Readers prevent that by holding one of two
+    locks, called *gates*.
+    """
 
     db: LevelDB
     values: ValueLog
     health: Health
     gate: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held while the reactor uses LevelDB, which must not be closed meanwhile.  Other threads hold
-    it only briefly."""
+    """The lock that keeps LevelDB from being closed while the reactor thread uses it.  Other
+    threads must hold it only briefly, or they would block the reactor."""
     view_gate: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held while a view is read, so that the reactor does not wait for long reads."""
+    """The lock that keeps LevelDB from being closed while a view is read.  It is separate from
+    ``gate``, so that long reads do not block the reactor."""
     gaps: Gaps = field(factory=Gaps, init=False)
-    """The gaps in the replicated state."""
+    """The known ranges of deleted keys, which iterators skip (see ``tombstones.py``)."""
     _thread: ThreadPoolExecutor = field(factory=lambda: ThreadPoolExecutor(1), init=False)
     _next_seek: float = field(default=0.0, init=False)
 
@@ -82,20 +92,21 @@ class Database:
 
     @contextmanager
     def reading(self) -> Iterator[Source]:
-        """See :data:`Reading`."""
+        """Hold ``gate`` and provide the live database as a :class:`Source`."""
         with self.gate, self.health:
             yield Source(self.db, self.files, self.gaps)
 
     def snapshot(self) -> Source:
-        """Return the present content, which must be closed.  The caller must hold the gate."""
+        """Take a LevelDB snapshot.  The caller must hold ``gate``, and close the snapshot later."""
         return Source(self.db.snapshot(), self.files, self.gaps)
 
     def write(self, records: Mapping[bytes, bytes | None], covered: bytes | None = None) -> None:
-        """Write records of the replicated state in one batch; None deletes a key.
+        """Write records of the replicated state in one atomic batch.  A None value deletes its key.
 
-        ``covered`` is the record of the applied index.  Only one thread at a time may write.
+        ``covered`` is the encoded record of the applied index.  Only one thread at a time may
+        write.
         """
-        keys = sorted(records)  # LevelDB inserts them faster in this order
+        keys = sorted(records)  # LevelDB inserts sorted keys faster
         stored = []
         deleted = []
         with self.db.write_batch(transaction=True) as batch:
@@ -111,8 +122,9 @@ class Database:
             if covered is not None:
                 batch.put(COVERED, covered)
             with self.gate:
-                # A gap that is found during the write is true either before or after it.  It goes
-                # to a copy, which is discarded, and not to the views of the present content.
+                # A gap that a reader finds during this write may be valid only before the write, or
+                # only after it.  Give readers a throwaway copy to record such gaps in, so that they
+                # reach neither the existing views nor the gaps used afterwards.
                 gaps = self.gaps.copy()
                 self.gaps = self.gaps.copy()
             if deleted:
@@ -127,12 +139,13 @@ class Database:
             return read(self.db, key)
 
     def read_all(self, keys: list[bytes], for_update: bool) -> list[bytes | None]:
-        """Return the values at ascending ``keys``.  The caller must hold the gate.
+        """Return the values of the sorted ``keys``.  The caller must hold ``gate``.
 
-        The result is shorter if it reaches :data:`READ_BYTES`.
+        The result is cut short once the values add up to :data:`READ_BYTES`.
 
-        Many calls of ``get`` make LevelDB merge its tables, again and again if keys are also
-        written.  An iterator avoids this, but can take seconds to skip deleted keys.
+        Many calls to ``get`` trigger LevelDB compactions, over and over if the keys are also being
+        written.  With ``for_update``, an iterator is therefore tried first.  An iterator can take
+        seconds to skip deleted keys, so it runs in a helper thread with a timeout.
         """
         parts = batched(keys, PART_KEYS)
         return _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
@@ -151,9 +164,9 @@ class Database:
         return values
 
     def wait_for_seek(self) -> None:
-        """Wait until an abandoned iterator has ended, so that LevelDB can be closed."""
+        """Wait for any timed-out iterator in the helper thread, so that LevelDB can be closed."""
         self._thread.shutdown()
-        self._thread = ThreadPoolExecutor(1)  # for the database of a snapshot
+        self._thread = ThreadPoolExecutor(1)  # needed again if a snapshot replaces the database
 
     def size(self, start: bytes = b"", stop: bytes = b"\xff") -> int:
         """Return the approximate size of the tables from ``start`` up to ``stop``."""
@@ -162,7 +175,7 @@ class Database:
 
 
 def _limited(values: Iterable[bytes | None]) -> list[bytes | None]:
-    """Return the first values, until they have :data:`READ_BYTES` together."""
+    """Return the leading ``values``, stopping once they add up to :data:`READ_BYTES`."""
     found = []
     size = 0
     for value in values:
@@ -175,11 +188,12 @@ def _limited(values: Iterable[bytes | None]) -> list[bytes | None]:
 
 
 def range_of(prefix: bytes, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
-    """Return the range of the keys with ``prefix``, from ``start`` up to ``stop`` if it is given.
+    """Return the key range of ``prefix``, narrowed by ``start`` and ``stop`` unless they are empty.
 
-    The end of the range of all keys is :data:`UNLIMITED`.
+    A range without an upper bound ends at :data:`UNLIMITED`.
     """
-    stem = prefix.rstrip(b"\xff")  # all keys with the prefix sort before its successor
+    # The range ends at the prefix with its last byte incremented; 0xff cannot be incremented.
+    stem = prefix.rstrip(b"\xff")
     end = stem[:-1] + bytes((stem[-1] + 1,)) if stem else UNLIMITED
     return max(prefix, start), min(end, stop or end)
 
@@ -191,13 +205,14 @@ def iterate_state(
     with_values: bool = True,
     cached: Callable[[bytes], bytes | None] = lambda key: None,
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the records of the replicated state from ``start`` up to, but not including, ``stop``.
+    """Yield the replicated state's records with ``start <= key < stop``.
 
-    Without ``with_values``, all values are empty.  ``cached`` returns values that are in memory:
-    copies of them would need new pages, which takes longer than the rest of the iteration.
+    If ``with_values`` is false, all values are empty.  ``cached`` looks up values that are already
+    in memory.  Reusing them avoids allocating pages for a copy, which would take longer than the
+    rest of the iteration.
 
-    The gate is released after every few hundred items, or earlier if they are large.  Raises
-    :exc:`StoreFailed`.
+    The database's lock is released after every few hundred items, or sooner if they are large.
+    Raises :exc:`StoreFailed`.
     """
     return chain.from_iterable(_chunks(reading, start, stop, cached if with_values else None))
 
@@ -212,8 +227,9 @@ def _chunks(
     with ExitStack() as opened:
         while start < stop:
             with reading() as source:
-                # A seek reads a block of each level, however large the value in it is.  So the
-                # cursor is kept until the database is written or replaced, which gives it new gaps.
+                # Reuse the cursor across chunks, because a seek reads one block per level, however
+                # large the values in it are.  A new ``gaps`` object means that the database was
+                # written to or replaced, and only then is a new cursor needed.
                 if source.gaps is not gaps:
                     opened.close()
                     cursor = opened.enter_context(open_cursor(source.db))
@@ -241,9 +257,10 @@ def _with_values(
     cached: Callable[[bytes], bytes | None],
     bytes_max: int,
 ) -> tuple[list[tuple[bytes, bytes]], int]:
-    """Return the items that ``names`` moves the cursor to, and the size of their values.
+    """Read the value of each key in ``names``; return the items and the values' total size.
 
-    The first item that exceeds ``bytes_max`` is the last one.
+    Iterating over ``names`` must move ``cursor`` to each key.  Reading stops after the item that
+    takes the total past ``bytes_max``.
     """
     items = []
     size = 0
@@ -252,7 +269,7 @@ def _with_values(
         value = cached(key)
         if value is None:
             value = cursor.value()
-            if name < APPENDED_END:  # saves a call for the keys of clients
+            if name < APPENDED_END:  # clients' keys never hold pointers, so skip the call
                 value = resolve(files, name, value)
         items.append((key, value))
         size += len(value)

@@ -1,4 +1,4 @@
-"""The data directory of a node, which is created, locked and checked when it is opened."""
+"""Opening a node's data directory: creating, locking, recovering and verifying it."""
 
 from __future__ import annotations
 
@@ -54,12 +54,12 @@ LOCK = "LOCK"
 JOURNAL = "journal"
 JOURNAL_NEW = "journal.new"
 CONVERTING = "converting"
-"""The folder of an unfinished conversion from format 1."""
+"""The name of the subdirectory that exists while a conversion from format 1 is unfinished."""
 
 
 @define(eq=False)
 class DataDirectory:
-    """An open data directory: the identity of the node, its log and its state."""
+    """An open data directory: the node's identity, Raft log and replicated state."""
 
     path: Path
     identity: Identity
@@ -69,10 +69,10 @@ class DataDirectory:
     _closed: bool = field(default=False, init=False)
 
     def set_cluster_id(self, cluster_id: bytes, replace: bool = False) -> None:
-        """Store the ID of the cluster that this directory belongs to, 16 bytes, synced.
+        """Durably store the 16-byte ID of the cluster that this directory belongs to.
 
-        Raises :exc:`StoreFailed`, and :exc:`ValueError` if the directory belongs to another cluster
-        and ``replace`` is not given.
+        Raises :exc:`ValueError` if the directory already belongs to another cluster, unless
+        ``replace`` is true.  Can also raise :exc:`StoreFailed`.
         """
         if len(cluster_id) != ID_BYTES:
             raise ValueError(f"a cluster id has {ID_BYTES} bytes")
@@ -94,7 +94,7 @@ class DataDirectory:
         return self.state.health.failure is not None
 
     def close(self) -> None:
-        """Close the files, and release the lock.  Jobs of disk threads must have ended."""
+        """Close the files and release the lock.  All disk thread jobs must have finished."""
         if not self._closed:
             self._closed = True
             self.state.close()
@@ -103,13 +103,14 @@ class DataDirectory:
 
 
 def has_format_1(path: Path) -> bool:
-    """Tell whether ``format1`` must convert the directory, or complete its conversion."""
-    # Users may have a folder "log" of their own, so only a database with this name counts.
+    """Return whether the directory is in format 1, or only partly converted from it."""
+    # Look for LevelDB's CURRENT file in "log", because a user may have an unrelated directory with
+    # that name.
     return any(os.path.exists(path / name) for name in ("log/CURRENT", "state", CONVERTING))
 
 
 def has_data(path: Path) -> bool:
-    """Tell whether ``path`` is the data directory of a node, in any format."""
+    """Return whether ``path`` is a node's data directory, in any format."""
     return (path / JOURNAL).is_file() or has_format_1(path)
 
 
@@ -120,16 +121,16 @@ def open_directory(
     journal_bytes: int = JOURNAL_BYTES,
     window_bytes: int = WINDOW_BYTES,
 ) -> DataDirectory:
-    """Open the data directory of ``node_id``, or create it with a journal of ``journal_bytes``.
+    """Open the data directory of ``node_id``, creating it if necessary.
 
-    The incarnation is increased and synced.  Raises :exc:`DirectoryError`; what was stored is then
-    unchanged.
+    ``journal_bytes`` applies only to a new directory.  Opening durably increments the identity's
+    incarnation.  On failure, :exc:`DirectoryError` is raised and the stored data is unchanged.
     """
     directory = Path(path)
     with explained(directory), ExitStack() as opened:
         lock = opened.enter_context(lock_directory(directory))
         found = _open(directory, node_id, journal_bytes, window_bytes, lock, opened)
-        opened.pop_all()  # they stay open
+        opened.pop_all()  # success: keep the lock and the files open
     return found
 
 
@@ -171,9 +172,10 @@ def _open(
 
 
 def _create(directory: Path, node_id: int, journal_bytes: int) -> None:
-    """Create the journal and the database under temporary names, and rename the journal first.
+    """Create the journal and the database under temporary names, then rename them into place.
 
-    A database without a journal is therefore not an unfinished directory, but a damaged one.
+    The journal is renamed first.  A crash during creation can then never leave a database without a
+    journal, so that combination always means that the directory is damaged.
     """
     if (directory / DATABASE).exists():
         raise StoreDamaged(f"{JOURNAL} is missing")
@@ -215,7 +217,7 @@ def _check_identity(directory: Path, db: LevelDB, node_id: int) -> Identity:
 
 
 def _check_applied(log: LogStore, state: StateStore) -> None:
-    """Check that the log has the last entry that was applied to the state."""
+    """Check that the log and the state agree on the last applied entry."""
     applied = state.applied_index
     term = state.applied_term
     if not log.first_index() - 1 <= applied <= log.last_index() or log.term(applied) != term:
@@ -227,7 +229,7 @@ def _check_applied(log: LogStore, state: StateStore) -> None:
 
 
 def lock_directory(directory: Path) -> BinaryIO:
-    """Create the directory if necessary, and return its lock, which is held until it is closed."""
+    """Create the directory if necessary and lock it.  Closing the returned file unlocks it."""
     missing = [path for path in (directory, *directory.parents) if not path.exists()]
     directory.mkdir(DIRECTORY_MODE, parents=True, exist_ok=True)
     for path in missing:
@@ -249,7 +251,7 @@ def lock_directory(directory: Path) -> BinaryIO:
 
 @contextmanager
 def explained(directory: Path) -> Iterator[None]:
-    """Turn failures into a DirectoryError of one line with the path and what to do."""
+    """Convert failures into a one-line :exc:`DirectoryError` with the path and a remedy."""
     try:
         yield
     except (plyvel.Error, StoreFailed, OSError) as error:

@@ -1,4 +1,4 @@
-"""Jobs of a disk, and the thread that runs them, so that the reactor does not have to wait."""
+"""A worker thread for disk I/O, so that the reactor does not block on the disk."""
 
 from __future__ import annotations
 
@@ -18,13 +18,14 @@ from twisted.python.failure import Failure
 
 T = TypeVar("T")
 _Report = Callable[[], None]
-"""Passes the result of a job to its ``done``."""
+"""A callable that passes a finished job's result to the job's ``done`` callback."""
 
 
 class Job(Struct, frozen=True):
-    """A task in two steps: ``write`` is called once in a disk thread, then ``done`` in the reactor.
+    """A disk operation in two steps: a blocking write, and a callback when it has finished.
 
-    ``write`` raises :exc:`StoreFailed`.
+    ``write`` is called once in a disk thread, and may raise :exc:`StoreFailed`.  ``done`` is then
+    called in the reactor thread.
     """
 
     write: Callable[[], object]
@@ -33,9 +34,9 @@ class Job(Struct, frozen=True):
 
 @define(eq=False)
 class DiskThread:
-    """Runs jobs one after the other in a thread of its own, in the order they were submitted.
+    """Runs jobs one at a time in a dedicated thread, in the order they were submitted.
 
-    All methods are for the reactor thread.  ``clock`` returns monotonic seconds.
+    Call all methods from the reactor thread.  ``clock`` returns a monotonic time in seconds.
     """
 
     _reactor: IReactorFromThreads
@@ -47,7 +48,7 @@ class DiskThread:
     _jobs: queue.SimpleQueue[Callable[[], _Report] | None] = field(
         factory=queue.SimpleQueue, init=False
     )
-    """None ends the thread."""
+    """The queued jobs.  A None in the queue tells the thread to exit."""
     _results: queue.SimpleQueue[_Report] = field(factory=queue.SimpleQueue, init=False)
     _is_awaited: bool = field(default=False, init=False)
     pending: int = field(default=0, init=False)
@@ -63,14 +64,17 @@ class DiskThread:
         if self._stopped is not None:
             raise RuntimeError("the disk thread is stopped")
         if self._thread is None:
-            # It is a daemon, so that a disk that never answers does not keep the process alive.
+            # Use a daemon thread, so that a hung disk cannot keep the process from exiting.
             self._thread = threading.Thread(target=self._work, name=self._name, daemon=True)
             self._thread.start()
         self.pending += 1
         self._jobs.put(partial(_run, fn, done))
 
     def wait(self, seconds: float) -> None:
-        """Wait up to ``seconds`` for the only pending job.  If it finishes, call its ``done``."""
+        """Block for up to ``seconds``, and call the pending job's ``done`` if it finishes in time.
+
+        Exactly one job must be pending.
+        """
         self._is_awaited = True
         with suppress(queue.Empty):
             self._results.put(self._results.get(timeout=seconds))
@@ -78,11 +82,11 @@ class DiskThread:
         self._finish()
 
     def busy_since(self) -> float | None:
-        """Return when the running job began, by the clock, or None when idle."""
+        """Return the ``clock`` time at which the running job started, or None if idle."""
         return self._started
 
     def stop(self) -> Deferred[None]:
-        """Accept no more jobs.  Fires when all queued jobs are done, and the thread has ended."""
+        """Stop accepting jobs.  The Deferred fires once all jobs are done and the thread exits."""
         if self._stopped is None:
             self._stopped = Deferred()
             if self._thread is None:

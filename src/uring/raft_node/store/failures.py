@@ -1,4 +1,4 @@
-"""Errors of the store, and the flag that refuses all work after the first one."""
+"""The store's exceptions, and the flag that makes it refuse all work after the first failure."""
 
 from __future__ import annotations
 
@@ -8,34 +8,36 @@ from uring.raft_node.store.leveldb_binding import plyvel
 
 
 class StoreFailed(Exception):
-    """A write or read of the store failed; whether the write took effect is unknown.
+    """A read or write of the store failed.  A failed write may or may not have taken effect.
 
-    The store then refuses all operations.  The page cache may have dropped the data that was not
-    written, so the success of a later write would prove nothing.
+    The store refuses all further operations.  The kernel may have dropped the unwritten data from
+    the page cache, so a later successful write would not prove that earlier data is on disk.
     """
 
     stops_node = True
-    """See :class:`uring.errors.NodeFailure`."""
+    """Tells code that catches this exception to stop the node; see
+    :class:`uring.errors.NodeFailure`."""
 
 
 class StoreDamaged(StoreFailed):
-    """The data that was read differs from what was written (checksum, index or layout)."""
+    """The stored data is corrupt: it has a wrong checksum, index or layout."""
 
 
 class DirectoryError(Exception):
-    """The data directory cannot be used; the text is one line with its path and what to do."""
+    """The data directory cannot be used.  The message is one line with the path and a remedy."""
 
 
 FAILURES = (plyvel.Error, OSError, StoreFailed)
-"""The exceptions of LevelDB and the file system; the store is not used after any of them."""
+"""The LevelDB and file system exceptions after which the store must not be used any more."""
 
 
 @define
 class Health:
-    """The first failure of the store, after which its log and its state refuse all operations.
+    """Remembers the store's first failure, after which the log and the state refuse all work.
 
-    A ``with`` block records every failure of LevelDB or of the file system.  It is not a lock, so
-    it can be nested, and used by several threads.
+    Use it as a context manager around disk access.  Entering raises if the store has already
+    failed, and a LevelDB or file system error inside the block is recorded and re-raised as
+    :exc:`StoreFailed`.  It is not a lock, so blocks can be nested and run in several threads.
     """
 
     failure: StoreFailed | None = None
@@ -47,7 +49,7 @@ class Health:
 
     def fail(self, error: BaseException) -> StoreFailed:
         """Record ``error`` if it is the first failure, and return the exception to raise."""
-        # LevelDB cannot map a table into memory if its end is missing.
+        # A truncated table shows up as an I/O error, because LevelDB fails to mmap it.
         is_cut = isinstance(error, plyvel.IOError) and ".ldb: Invalid argument" in str(error)
         if isinstance(error, StoreFailed):
             failure = error

@@ -1,4 +1,6 @@
-"""Only its owner may read a data directory, which has all keys and values."""
+"""File permissions that keep a data directory, with all its keys and values, private to
+its owner.
+"""
 
 from __future__ import annotations
 
@@ -12,10 +14,11 @@ FILE_MODE = 0o600
 
 
 def make_private(directory: Path, *own: str) -> None:
-    """Close a directory to other users, unless it has more files than those named ``own``.
+    """Restrict ``directory`` to its owner, unless it contains files other than ``own``.
 
-    A volume may belong to root, and other programs may need their files.  Such a directory stays as
-    it is, so the journal and the database also have private modes themselves.
+    A mounted volume may belong to root, or hold files that other programs need.  Such a directory
+    is left unchanged, which is why the journal and the database have private permissions of their
+    own.
     """
     if set(os.listdir(directory)) <= {*own, "lost+found"}:
         with suppress(PermissionError):
@@ -23,7 +26,7 @@ def make_private(directory: Path, *own: str) -> None:
 
 
 def is_exposed(directory: Path) -> bool:
-    """Tell whether the modes of a data directory let other users read in it."""
+    """Return whether the permissions of a data directory let other users read its data."""
     try:
         found = directory.stat()
     except OSError:
@@ -31,6 +34,7 @@ def is_exposed(directory: Path) -> bool:
     is_open = bool(found.st_mode & (stat.S_IXGRP | stat.S_IXOTH))
     with suppress(OSError):
         journal = (directory / "journal").stat()
-        if journal.st_uid != found.st_uid:  # the node cannot close this volume, only its own files
+        # The directory belongs to another user, so the node can protect only its own files.
+        if journal.st_uid != found.st_uid:
             return is_open and bool(journal.st_mode & (stat.S_IRGRP | stat.S_IROTH))
     return is_open

@@ -7,16 +7,16 @@ import hashlib
 from attrs import frozen
 
 ID_BYTES = 16
-"""The length of a cluster ID and of an instance ID."""
+"""The length in bytes of a cluster ID or an instance ID."""
 
 
 @frozen
 class Identity:
-    """The identity that a node sends in every hello.
+    """A data directory's identity, which the node sends to each peer when they connect.
 
-    ``cluster_id`` is empty until the node belongs to a cluster.  ``instance_id`` is created with
-    the directory, so a node that returns with another one has lost its disk.  ``incarnation``
-    counts how often the directory was opened.
+    ``cluster_id`` is empty until the node joins a cluster.  ``instance_id`` is generated when the
+    directory is created, so a node that comes back with a different one has lost its disk.
+    ``incarnation`` counts how many times the directory has been opened.
     """
 
     cluster_id: bytes
@@ -26,11 +26,12 @@ class Identity:
 
     @property
     def life(self) -> int:
-        """The number of this incarnation of this directory, from 1 to 2**63 - 1.
+        """A number from 1 to 2**63 - 1 that identifies this run of the node.
 
-        A node that has lost its disk counts its incarnations from 1 again, while its old proposals
-        may still be under way, and must not be confused with new ones.  So the upper 31 bits are a
-        hash of the instance, and only the lower 32 bits are the incarnation.
+        The incarnation alone is not enough.  A node that has lost its disk counts from 1 again,
+        while proposals from its old runs may still be in flight and must not be mistaken for new
+        ones.  The upper 31 bits are therefore a hash of ``instance_id``, and the lower 32 bits are
+        the incarnation.
         """
         instance = int.from_bytes(hashlib.blake2b(self.instance_id, digest_size=4).digest()) >> 1
         return instance << 32 | self.incarnation

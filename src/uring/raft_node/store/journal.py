@@ -1,12 +1,14 @@
-"""The journal: the only file that is synced.
+"""The journal: the node's write-ahead log, and the only file that is synced on every write.
 
-The journal has a fixed size, and is used as a circular buffer of pages.  Each record contains the
-hard state and new log entries.  It begins on a new page, and is synced before the next record is
-written.  So a power cut can damage only the last record, which was never acknowledged.  A
-last record that was damaged later looks the same, so such a record is always reported.
+The journal is a fixed-size file that is used as a circular buffer of pages.  The first page
+identifies the file.  Each record holds the Raft hard state and any new log entries.  It starts on a
+new page, and is synced before the next record is written.  A power cut can therefore tear only the
+last record, which was never acknowledged.  However, a torn record is indistinguishable from an
+acknowledged one that the disk corrupted later, so it is always reported.
 
-The database stores the position of the first record that it lacks.  Records before this position
-may be overwritten.  Until this happens, followers can still get their entries.
+The database's checkpoint has the position of the first record that has not been flushed to the
+database.  Older records may be overwritten, but until they are, their entries can still be sent to
+followers.
 """
 
 from __future__ import annotations
@@ -28,61 +30,66 @@ from uring.raft_node.store.file_permissions import FILE_MODE
 PAGE = 4096
 JOURNAL_BYTES = 64 << 20
 _HEAD = struct.Struct(">IIQQQQQI")
-"""CRC-32 of the rest, length of what follows the head, sequence number, term, vote, commit index,
-index of the first entry, and number of entries.  The lengths of the entries (u32) and the entries
-follow."""
+"""A record's header: CRC-32 of the rest of the record, length of the body, sequence number, term,
+vote, commit index, index of the first entry, and number of entries.  The body consists of the
+entries' lengths (u32 each), followed by the entries."""
 _CRC_BYTES = 4
 _SEQUENCE = struct.Struct(">Q")
 _SEQUENCE_AT = 8
 _BLOCK = 1 << 20
-"""The size of the parts in which the whole file is read or written."""
+"""The chunk size in bytes for reading or writing the whole file."""
 
 
 class JournalFull(Exception):
-    """The database must be flushed before there is room for this record."""
+    """The journal has no room for the record until the database is flushed."""
 
 
 class Position(Struct, frozen=True):
-    """The place of a record.  The next record begins on the second page if it does not fit here."""
+    """A record's sequence number and byte offset in the journal.
+
+    A record that does not fit at this offset wraps around to the second page of the file.
+    """
 
     sequence: int = 1
     offset: int = PAGE
 
 
 class Record(Struct, frozen=True):
-    """The hard state and the log entries in one record of the journal."""
+    """The contents of one journal record: the hard state and new log entries."""
 
     hard_state: HardState
     first: int
-    """The index of the first entry."""
+    """The log index of the first of ``entries``."""
     entries: Sequence[bytes]
     """The encoded entries."""
 
 
 class Extent(Struct):
-    """The entries of one record in the journal."""
+    """The range of log entries that one journal record holds, and where to find the record."""
 
     position: Position
     term_before: int
-    """The term of the entry before the first one."""
+    """The term of the entry at index ``first - 1``."""
     first: int
     end: int
-    """The index after the last entry that no later record has replaced."""
+    """The exclusive end of the range.  It shrinks if a later record overwrites these entries."""
     size: int
-    """The bytes of all entries."""
+    """The total size of the record's entries in bytes."""
 
 
 class JournalFile:
-    """The file of a journal.  All methods raise :exc:`OSError`."""
+    """Low-level access to the journal's file.  All methods can raise :exc:`OSError`."""
 
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_RDWR)
         self.size = os.fstat(self._descriptor).st_size
-        # The page cache can contain a record that is not on the disk: a process was killed before
-        # the sync, or the sync has failed, and the kernel does not write the record again.
+        # Sync and then drop the cached pages, so that recovery reads only what is really on disk.
+        # The page cache can hold a record that is not: the previous process may have been killed
+        # before its sync, or the sync may have failed, and the kernel does not retry a failed
+        # write.
         os.fdatasync(self._descriptor)
         os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
-        # Readahead fills the cache with large pages, which make small writes slower.
+        # Disable readahead.  It fills the cache with large pages, which slow down small writes.
         os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_RANDOM)
 
     def read(self, offset: int, size: int) -> bytes:
@@ -100,10 +107,10 @@ class JournalFile:
 
 
 def create_file(path: Path, instance_id: bytes, size: int) -> None:
-    """Create the journal of a new data directory, synced.  Raises :exc:`OSError`.
+    """Create and sync the journal of a new data directory.  Raises :exc:`OSError`.
 
-    The file is filled with zeros.  If its pages were only allocated, the first write to each of
-    them would also change metadata, which makes a sync slower.
+    The file is filled with zeros rather than just allocated.  Otherwise the first write to each
+    page would also change file system metadata, which makes the sync slower.
     """
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
         file.write(title(instance_id, size))
@@ -115,32 +122,34 @@ def create_file(path: Path, instance_id: bytes, size: int) -> None:
 
 
 def title(instance_id: bytes, size: int) -> bytes:
-    """Return the first page, which names the data directory and the size of the file."""
+    """Return the journal's first page, which states its size and its data directory's ID."""
     text = f"uring journal of {size} bytes, data directory {instance_id.hex()}\n"
     return text.encode().ljust(PAGE, b"\0")
 
 
 @define(eq=False)
 class Journal:
-    """The records since the last flush of the database.
+    """Allocates, writes and indexes the journal's records.
 
     A record is written in three steps: :meth:`allocate` in the reactor thread, :meth:`write` in any
-    thread, and :meth:`add` in the reactor thread.  Records take each step in the same order.
+    thread, and :meth:`add` in the reactor thread.  Records must go through each step in the same
+    order.
     """
 
     file: JournalFile
     _secret: int
-    """The start value of all checksums, so that the value of a client cannot look like a record."""
+    """The seed of every checksum.  Clients do not know it, so a value that they store cannot be
+    mistaken for a valid record during recovery."""
     _start: Position = field(factory=Position)
-    """The first record that the database lacks."""
+    """The first record not yet flushed to the database.  It and later ones must be kept."""
     position: Position = field(init=False)
-    """The position after the records that were added."""
+    """The position just after the last record that was written and passed to :meth:`add`."""
     _next: Position = field(init=False)
-    """The position after the records that were allocated."""
+    """The position just after the last allocated record, which may not be written yet."""
     _extents: list[Extent] = field(factory=list, init=False)
-    """The records whose entries can be read, in the order of their indexes."""
+    """The records whose entries are still readable, sorted by log index."""
     _last_read: tuple[int, Record] | None = field(default=None, init=False)
-    """The sequence number and the content of the record that was read last."""
+    """A cache of the most recently read record, with its sequence number."""
 
     def __attrs_post_init__(self) -> None:
         self.position = self._next = self._start
@@ -149,7 +158,7 @@ class Journal:
 
     @property
     def used(self) -> int:
-        """The bytes that cannot be overwritten."""
+        """The number of bytes that cannot be reused until the database is flushed."""
         used = self._next.offset - self._start.offset
         return used if used >= 0 else used + self.file.size
 
@@ -158,7 +167,10 @@ class Journal:
         return 2 * self.used > self.file.size
 
     def allocate(self, entries: Sequence[bytes]) -> Position:
-        """Return the place of a record with these entries.  Raises :exc:`JournalFull`."""
+        """Reserve space for a record with ``entries`` and return its position.
+
+        Raises :exc:`JournalFull`.
+        """
         size = _pages(_HEAD.size + 4 * len(entries) + sum(map(len, entries)))
         for offset in (self._next.offset, PAGE):
             if self._is_free(offset, offset + size):
@@ -171,9 +183,11 @@ class Journal:
         raise JournalFull
 
     def _is_free(self, offset: int, end: int) -> bool:
-        """Tell whether a record fits at ``offset``, which is that of ``_next`` or the second page.
+        """Return whether the bytes from ``offset`` to ``end`` can be used for the next record.
 
-        At least one page stays free, so that a full journal differs from an empty one.
+        ``offset`` is either just after the previous record or, when wrapping around, the second
+        page.  At least one page always stays free, so that a full journal can be told from an empty
+        one.
         """
         start = self._start.offset
         following = self._next.offset
@@ -184,7 +198,7 @@ class Journal:
         return offset == following and end < start
 
     def _overwrite(self, offset: int, end: int) -> None:
-        """Forget the records that are overwritten, and all older ones."""
+        """Drop the records between ``offset`` and ``end``, and all older ones, from the index."""
         wraps = offset < self._next.offset
         count = 0
         for extent in self._extents:
@@ -198,7 +212,10 @@ class Journal:
         del self._extents[:count]
 
     def write(self, position: Position, record: Record) -> None:
-        """Write and sync a record at its allocated place.  Raises :exc:`OSError`."""
+        """Write a record at the position from :meth:`allocate`, and sync it.
+
+        Raises :exc:`OSError`.
+        """
         entries = record.entries
         hard = record.hard_state
         parts = [struct.pack(f">{len(entries)}I", *map(len, entries)), *entries]
@@ -212,7 +229,7 @@ class Journal:
         self.file.write(position.offset, b"".join((checksum.to_bytes(_CRC_BYTES), *parts, padding)))
 
     def add(self, position: Position, record: Record, term_before: int) -> None:
-        """Let readers see a record that was written."""
+        """Make a record visible to readers, after it has been written."""
         size = sum(map(len, record.entries))
         end = position.offset + _pages(_HEAD.size + 4 * len(record.entries) + size)
         self.position = Position(position.sequence + 1, end)
@@ -222,23 +239,23 @@ class Journal:
             self._extents.append(Extent(position, term_before, record.first, last, size))
 
     def _truncate(self, first: int) -> None:
-        """Forget the entries from ``first`` on."""
+        """Drop the entries at index ``first`` and later, because a new record replaces them."""
         while self._extents and self._extents[-1].first >= first:
             self._extents.pop()
         if self._extents:
             self._extents[-1].end = min(self._extents[-1].end, first)
 
     def release(self, position: Position) -> None:
-        """Allow the records before ``position`` to be overwritten; the database has them."""
+        """Allow the records before ``position`` to be overwritten, after a database flush."""
         self._start = position
 
     def forget(self, index: int) -> None:
-        """Forget the records whose entries all have an index up to ``index``."""
+        """Stop tracking the records that have no entries after log index ``index``."""
         count = next((at for at, each in enumerate(self._extents) if each.end > index + 1), None)
         del self._extents[:count]
 
     def restart(self) -> None:
-        """Forget and release everything."""
+        """Treat the journal as empty: no record is readable, and all space can be reused."""
         self._extents.clear()
         self._start = self.position = self._next
 
@@ -246,17 +263,18 @@ class Journal:
 
     @property
     def oldest(self) -> Extent | None:
-        """The oldest record whose entries can be read, None if there is none."""
+        """The oldest record whose entries are still readable, or None."""
         return self._extents[0] if self._extents else None
 
     def extents(self, low: int, high: int) -> list[Extent]:
-        """Return the records with entries from ``low`` up to, but not including, ``high``."""
+        """Return the records that hold any entry with ``low <= index < high``."""
         return [each for each in self._extents if each.end > low and each.first < high]
 
     def read(self, index: int) -> Sequence[bytes]:
-        """Return the entry at ``index`` and those after it in its record; nothing if there is none.
+        """Return the encoded entries from ``index`` to the end of the record that holds it.
 
-        Raises :exc:`StoreDamaged`, :exc:`OSError`.
+        The result is empty if the journal does not have that entry.  Raises :exc:`StoreDamaged` or
+        :exc:`OSError`.
         """
         place = bisect_right(self._extents, index, key=lambda each: each.first) - 1
         if place < 0 or index >= self._extents[place].end:
@@ -267,7 +285,10 @@ class Journal:
         return self._last_read[1].entries[index - extent.first : extent.end - extent.first]
 
     def load(self, extent: Extent) -> Record:
-        """Read a record in any thread.  Raises :exc:`StoreDamaged`, :exc:`OSError`."""
+        """Read a record from disk.  Safe in any thread.
+
+        Raises :exc:`StoreDamaged` or :exc:`OSError`.
+        """
         found = self._read(extent.position)
         if found is None:
             raise StoreDamaged(f"record {extent.position.sequence} of the journal cannot be read")
@@ -277,9 +298,10 @@ class Journal:
         self._last_read = None
 
     def recover(self) -> Iterator[tuple[Position, Record]]:
-        """Yield the records that the database lacks, which the caller must :meth:`add`.
+        """Yield the records that were written after the database's checkpoint.
 
-        Raises :exc:`StoreDamaged`, :exc:`OSError`.
+        The caller must :meth:`add` each record before it takes the next.  Raises
+        :exc:`StoreDamaged` or :exc:`OSError`.
         """
         while (found := self._find_next()) is not None:
             yield found
@@ -287,7 +309,7 @@ class Journal:
         self._check_end()
 
     def _places_of_next(self) -> list[Position]:
-        """Return where the next record can be: after the last one, or on the second page."""
+        """Return the next record's possible positions: after the last one, or wrapped around."""
         offsets = dict.fromkeys((self._next.offset, PAGE))
         return [Position(self._next.sequence, offset) for offset in offsets]
 
@@ -299,10 +321,11 @@ class Journal:
         return None
 
     def _check_end(self) -> None:
-        """Check that no complete record follows the end.
+        """Check that the file has no valid record beyond the one at which recovery stopped.
 
-        Each record was synced before the next one began, so a missing one means that the file was
-        damaged.
+        Each record is synced before the next is written, so a crash cannot leave a gap in the
+        sequence numbers.  A gap means that the file is corrupt, and that acknowledged writes are
+        missing.
         """
         expected = self._next.sequence
         pages = self.file.size // PAGE
@@ -318,7 +341,7 @@ class Journal:
                     )
 
     def find_incomplete(self) -> Position | None:
-        """Return the place of a record that follows the recovered ones, but cannot be read.
+        """Return the position of a torn or corrupt record after the recovered ones, if any.
 
         Raises :exc:`OSError`.
         """
@@ -327,18 +350,19 @@ class Journal:
             sequence = _SEQUENCE.pack(position.sequence)
             if page[_SEQUENCE_AT:].startswith(sequence):
                 return position
-            # The sequence number itself may be what is damaged.
+            # The corruption may be in the sequence number itself.  Check whether the record would
+            # be valid with the expected number.
             mended = page[:_SEQUENCE_AT] + sequence + page[_SEQUENCE_AT + _SEQUENCE.size :]
             if self._decode(position, mended) is not None:
                 return position
         return None
 
     def _read(self, position: Position) -> Record | None:
-        """Return the record at ``position``, or None if there is no complete one."""
+        """Return the record at ``position``, or None if there is no valid record there."""
         return self._decode(position, self.file.read(position.offset, PAGE))
 
     def _decode(self, position: Position, block: bytes) -> Record | None:
-        """Return the record whose first page is ``block``, or None if it is not complete."""
+        """Decode the record whose first page is ``block``, or return None if it is not valid."""
         if len(block) < PAGE:
             return None
         checksum, length, sequence, *hard, first, count = _HEAD.unpack_from(block)

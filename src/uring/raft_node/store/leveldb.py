@@ -14,21 +14,22 @@ from uring.raft_node.store.manifest import find_torn_record
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
-"""The largest size of the memtable.  It is usually flushed much earlier, because writers must wait
-if it is full while the previous one is still being flushed."""
+"""The maximum size of LevelDB's memtable. uring normally flushes long before it is full, because
+writers block if it fills up while the previous memtable is still being flushed."""
 MERGED_BYTES = 16 * MIB
-"""The size of the values that are merged at once.  LevelDB needs about as much free space."""
+"""The bytes of values compacted in one step.  LevelDB needs about as much free disk space."""
 SEEKS_AFTER_MISS = 16
-"""The keys that are sought directly after a step has missed one, as the next ones are far, too."""
+"""After a cursor step fails to reach the wanted key, :func:`seek_all` uses only seeks for this many
+keys, because they are probably far apart too."""
 END = b"\xff"
-"""Greater than all keys of a data directory."""
+"""A sentinel that sorts after every key in the database."""
 
 
 class Cursor(Protocol):
-    """A raw iterator of plyvel.  Each move raises an error if it has met a damaged block.
+    """plyvel's raw iterator, which raises an error whenever a move hits a corrupt block.
 
-    plyvel's ordinary iterators are never used.  If LevelDB finds no key after a damaged block, they
-    end without an error, and the keys of that block seem to be missing.
+    Never use plyvel's ordinary iterators.  If no key follows a corrupt block, they stop without an
+    error, so the block's keys would appear not to exist.
     """
 
     def valid(self) -> bool: ...
@@ -41,7 +42,7 @@ class Cursor(Protocol):
 
 
 class Readable(Protocol):
-    """A database of plyvel, or a snapshot of it.  The library has no types."""
+    """The read methods of a plyvel database or snapshot. plyvel has no type annotations."""
 
     def get(self, key: bytes, /, *, verify_checksums: bool) -> bytes | None: ...
     def raw_iterator(
@@ -56,7 +57,7 @@ class WriteBatch(Protocol):
 
 
 class LevelDB(Readable, Protocol):
-    """A database of plyvel."""
+    """The methods of a plyvel database that uring uses."""
 
     def put(self, key: bytes, value: bytes, /) -> None: ...
     def write_batch(self, *, transaction: bool = False) -> AbstractContextManager[WriteBatch]: ...
@@ -66,15 +67,16 @@ class LevelDB(Readable, Protocol):
 
 
 def open_database(path: Path, *, create: bool = False) -> LevelDB:
-    """Open a LevelDB as it was last flushed, or create it at a path that does not exist.
+    """Open a LevelDB database in the state of its last flush, or ``create`` a new one.
 
     Raises :exc:`plyvel.Error`, :exc:`OSError` or
     :exc:`uring.raft_node.store.failures.StoreDamaged`.
     """
     if create:
-        path.mkdir(DIRECTORY_MODE, exist_ok=True)  # LevelDB has no option for modes
-    # Nothing in LevelDB's write-ahead log is synced.  After a power cut any part of it may be
-    # missing, and LevelDB cannot always tell.  The journal has everything that was not flushed.
+        path.mkdir(DIRECTORY_MODE, exist_ok=True)  # LevelDB has no option for file permissions
+    # Discard LevelDB's write-ahead log.  It is never synced, so any part of it may be missing after
+    # a power cut, and LevelDB cannot always detect that.  Nothing is lost, because uring's own
+    # journal has everything that was not flushed.
     for log in path.glob("*.log"):
         log.unlink()
     current = path / "CURRENT"
@@ -88,14 +90,16 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
         create_if_missing=create,
         error_if_exists=create,
         paranoid_checks=True,
-        write_buffer_size=16 * MIB if create else WRITE_BUFFER,  # only for snapshots
+        # A smaller memtable is used to fill a new database, for example from a snapshot.
+        write_buffer_size=16 * MIB if create else WRITE_BUFFER,
         lru_cache_size=32 * MIB,
         bloom_filter_bits=10,
-        block_size=1024,  # each read checks a whole block
+        block_size=1024,  # small, because every read checksums a whole block
         compression=None,
     )
-    # LevelDB does not sync the name of the new MANIFEST.  A power cut could bring the old one back,
-    # and the write-ahead logs of a killed process, which were not synced either.
+    # LevelDB has switched to a new MANIFEST without syncing the directory.  Without this sync, a
+    # power cut could bring back the old MANIFEST, along with the unsynced write-ahead logs that
+    # were deleted above.
     sync_directory(path)
     return db
 
@@ -125,7 +129,7 @@ def step_back(cursor: Cursor) -> bytes:
 
 
 def walk(cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
-    """Move ``cursor`` to each key from ``start`` up to ``stop``, and yield the key."""
+    """Move ``cursor`` through the keys with ``start <= key < stop``, yielding each key."""
     cursor.seek(start)
     while (key := key_at(cursor)) < stop:
         yield key
@@ -133,37 +137,38 @@ def walk(cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
 
 
 def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
-    """Yield the values at ascending ``keys``, as :func:`read` does, but with an iterator."""
+    """Yield the value or None for each of the sorted ``keys``, using one cursor for all."""
     with open_cursor(db) as cursor:
         found = b""
         number_to_try = 1
         for number, key in enumerate(keys):
             if b"" < found < key and number >= number_to_try:
-                # Keys often follow each other, and a step takes a fifth of the time of a seek.
+                # Try a step first: keys are often adjacent, and a step costs a fifth of a seek.
                 cursor.next()
                 found = key_at(cursor)
                 if found < key:
                     number_to_try = number + SEEKS_AFTER_MISS
-            if found < key:  # otherwise, the cursor has already passed this key
+            if found < key:  # otherwise the cursor is already at or past this key
                 cursor.seek(key)
                 found = key_at(cursor)
             yield cursor.value() if found == key else None
 
 
 def flush(db: LevelDB) -> None:
-    """Write everything that was written before to synced tables, and wait for it.
+    """Make all earlier writes durable by flushing the memtable, and block until that is done.
 
-    The flushed data is always a prefix of the batches: LevelDB fills one memtable after the other,
-    and never splits a batch between two.
+    If a crash interrupts the flush, a prefix of the written batches survives.  LevelDB fills and
+    flushes memtables in order, and never splits a batch between two of them.
     """
-    # Compacting a range without keys flushes the memtable.  Only the next write reports an error.
+    # LevelDB has no flush call, but compacting an empty key range flushes the memtable.  A failure
+    # is reported only by the next write, so follow it with an empty batch.
     db.compact_range(start=b"\xff\xfe", stop=b"\xff\xff")
     with db.write_batch():
         pass
 
 
 def end_of_part(db: Readable, start: bytes, stop: bytes) -> bytes:
-    """Return a later key, up to which there are MERGED_BYTES of values, or ``stop``."""
+    """Return the key that ends about MERGED_BYTES of values from ``start``, at most ``stop``."""
     size = 0
     with open_cursor(db, fill_cache=False) as cursor:
         for key in walk(cursor, start, stop):

@@ -1,7 +1,8 @@
-"""The Python binding of LevelDB.  All other modules import ``plyvel`` from here.
+"""Selects the LevelDB binding.  All other modules import ``plyvel`` from here.
 
-plyvel has wheels up to CPython 3.12.  plyvel-next is a maintained fork with the same interface, and
-has wheels for CPython 3.12 and later.  ``pyproject.toml`` chooses by the same rule.
+plyvel has wheels only up to CPython 3.12. plyvel-next is a maintained fork with the same interface
+and wheels for CPython 3.12 and later.  The version check here must match the one in
+``pyproject.toml``.
 """
 
 from __future__ import annotations

@@ -1,11 +1,16 @@
-"""The replicated log on disk, as the Raft core reads it and as the node writes it.
+"""The Raft log on disk.
 
-New entries are written to the journal.  A flush of the database also stores those entries that the
-log still needs.  Then the journal can be overwritten.
+New entries are written to the journal, which is a circular buffer.  Each flush of the database
+copies the entries that are still needed into LevelDB, after which that part of the journal can be
+reused.  The *boundary* is the last compacted entry; the log starts just after it.
 
-Writing takes three steps, so the reactor need not wait: ``prepare`` (reactor thread) decides
-what goes into one batch, ``write`` of its job (disk thread) writes it synced, and ``done`` (reactor
-thread) lets readers see it.  Each step handles the batches in the order they were prepared.
+A write takes three steps, so that the reactor never blocks:
+
+- ``prepare`` (reactor thread) decides what goes into a batch, and returns a job.
+- The job's ``write`` (disk thread) writes and syncs the batch.
+- The job's ``done`` (reactor thread) makes the batch visible to readers.
+
+Each step handles batches in the order they were prepared.
 """
 
 from __future__ import annotations
@@ -35,32 +40,34 @@ from uring.raft_node.store.records import (
 )
 
 WINDOW_BYTES = 6 << 20
-"""The memory for the newest entries, including their encoded form."""
+"""The memory limit for the cache of the newest log entries, including their encoded form."""
 STORED_BYTES = 1 << 20
-"""The size of the newest entries that a flush stores in the database.  A restarted node needs them
-for followers that are slightly behind; until then, the journal has more of them."""
+"""How many bytes of the newest entries a flush copies into the database.  After a restart, the node
+needs them to catch up followers that are slightly behind.  A running node can also read older
+entries from the journal."""
 
 _log = Logger(namespace="uring.store")
 
 
 @define(eq=False)
 class LogFlush:
-    """The part of a flush that stores the log in the database, made by :meth:`LogStore.flush`."""
+    """The log's share of a database flush.  Created by :meth:`LogStore.flush`."""
 
     _store: LogStore
     _boundary: int
-    """The index up to which the log is no longer needed."""
+    """The last index that can be compacted once the flush has finished."""
     _checkpoint: Checkpoint
     _extents: Sequence[Extent]
-    """The records of the journal whose entries must be stored."""
+    """The journal records whose entries must be copied into the database."""
     _compacted: int
-    """The index up to which the database need not have the entries any more."""
+    """The last index whose entry is deleted from the database by this flush."""
 
     def write(self, db: LevelDB) -> None:
-        """Write to ``db``, unsynced, in any thread.
+        """Write the entries and the checkpoint to ``db`` without syncing.  Safe in any thread.
 
-        All is in one batch, because LevelDB may flush by itself between two.  A restart could not
-        read the log if the database had new entries, but not the new checkpoint.
+        Everything goes into one batch, because LevelDB can flush on its own between two batches.
+        If a crash left the new entries on disk without the new checkpoint, the log would be
+        unreadable after the restart.
         """
         with db.write_batch(transaction=True) as batch:
             for extent in self._extents:
@@ -75,28 +82,29 @@ class LogFlush:
             batch.put(CHECKPOINT, encode(CHECKPOINT, self._checkpoint))
 
     def done(self) -> None:
-        """Compact the log and release the journal, after the database was flushed."""
+        """Compact the log and free journal space.  Call this once the database has been flushed."""
         self._store.flushed(self._checkpoint, self._boundary)
 
 
 @define(eq=False)
 class LogStore:
-    """The log and the hard state of one node; implements the ``Storage`` of the Raft core."""
+    """One node's Raft log and hard state.  Implements the Raft core's ``Storage`` protocol."""
 
     database: Database
     journal: Journal
     _window_bytes: int = WINDOW_BYTES
     _snapshot: Callable[[], Snapshot] = field(default=Snapshot, init=False)
-    """Returns the newest snapshot."""
+    """A callable that returns the newest snapshot; set by :meth:`use_state`."""
     hard_state: HardState = field(factory=HardState, init=False)
     _boundary: tuple[int, int] = field(default=(0, 0), init=False)
     """The index and the term of the last compacted entry."""
     _stored_boundary: tuple[int, int] = field(default=(0, 0), init=False)
-    """The boundary of the entries in the database; the journal can have older entries."""
+    """The index and term just before the database's first entry.  The journal may still hold older
+    entries."""
     _window: EntryWindow = field(init=False)
     _stored: int = field(default=0, init=False)
-    """The index up to which the database has the entries, or gets them by the present flush."""
-    # The end of the log, and the hard state, after all prepared batches are written.
+    """The last index that is in the database, or will be once the running flush finishes."""
+    # What the last index and the hard state will be once all prepared batches are written.
     _next_last: int = field(default=0, init=False)
     _next_hard_state: HardState = field(factory=HardState, init=False)
 
@@ -106,7 +114,10 @@ class LogStore:
     # -- opening ---------------------------------------------------------------------------
 
     def load(self, checkpoint: Checkpoint) -> None:
-        """Read and check the log in the database and in the journal.  Raises StoreFailed."""
+        """Recover and verify the log from the database and the journal.
+
+        Raises :exc:`StoreFailed`.
+        """
         with self.database.health:
             self.begin(checkpoint)
             self._check_stored()
@@ -127,7 +138,7 @@ class LogStore:
             raise StoreDamaged(f"log ends at {last}, before commit index {self.hard_state.commit}")
 
     def begin(self, checkpoint: Checkpoint) -> None:
-        """Begin with the log that the database has, without the journal."""
+        """Reset the log to what the database holds at ``checkpoint``, ignoring the journal."""
         self.hard_state = self._next_hard_state = checkpoint.hard_state
         self._boundary = self._stored_boundary = checkpoint.boundary
         self._stored = self._next_last = checkpoint.last
@@ -169,7 +180,10 @@ class LogStore:
         return self._window.end - 1
 
     def term(self, index: int) -> int:
-        """Return the term at ``index``.  Raises Compacted, Unavailable, StoreFailed."""
+        """Return the term of the entry at ``index``.
+
+        Raises :exc:`Compacted`, :exc:`Unavailable` or :exc:`StoreFailed`.
+        """
         if index == self._boundary[0]:
             return self._boundary[1]
         if index < self._boundary[0]:
@@ -181,9 +195,10 @@ class LogStore:
         return next(self._read(index, index + 1)).term
 
     def entries(self, low: int, high: int, max_bytes: int) -> list[Entry]:
-        """Return entries ``low <= index < high``, at least one, then up to ``max_bytes`` of data.
+        """Return the entries with ``low <= index < high``, limited to ``max_bytes`` of data.
 
-        Raises :exc:`Compacted`, :exc:`Unavailable`, :exc:`StoreFailed`.
+        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted`,
+        :exc:`Unavailable` or :exc:`StoreFailed`.
         """
         if low <= self._boundary[0]:
             raise Compacted(low)
@@ -223,11 +238,11 @@ class LogStore:
     # -- writing -----------------------------------------------------------------------------
 
     def prepare(self, hard_state: HardState | None = None, entries: Sequence[Entry] = ()) -> Job:
-        """Return the job that stores the hard state and the entries of one Ready.
+        """Return a job that durably writes the hard state and the entries of one Ready.
 
-        Entries replace those that the log has from the same index on.  Raises
-        :exc:`StoreFailed`, :exc:`uring.raft_node.store.journal.JournalFull` if the database must be
-        flushed first, and :exc:`ValueError` for entries that do not follow the log.
+        The entries overwrite the log from their first index on.  Raises
+        :exc:`~uring.raft_node.store.journal.JournalFull` if the database must be flushed first,
+        :exc:`ValueError` if the entries do not continue the log, or :exc:`StoreFailed`.
         """
         self.database.health.check()
         first = entries[0].index if entries else 0
@@ -254,7 +269,9 @@ class LogStore:
             raise ValueError("entries are not consecutive")
 
     def show(self, position: Position, record: Record, entries: Sequence[Entry]) -> None:
-        """Let readers see a record of the journal, with its decoded ``entries``."""
+        """Make a written journal record visible to readers.  ``entries`` are its decoded
+        entries.
+        """
         self.journal.add(position, record, self.term(record.first - 1) if entries else 0)
         self.hard_state = record.hard_state
         if entries:
@@ -262,10 +279,11 @@ class LogStore:
             self._window.extend(entries)
 
     def flush(self, boundary: int, stored: int) -> LogFlush:
-        """Return the part of a flush that stores the log in the database.
+        """Prepare the log's share of a database flush.
 
-        The log is no longer needed up to the index ``boundary``.  The database gets the entries
-        after ``stored``; all others must be applied to the state.  Raises :exc:`StoreFailed`.
+        Entries up to the index ``boundary`` are no longer needed.  Entries after the index
+        ``stored`` are copied into the database.  The rest will not survive a restart, so they must
+        already be applied to the state.  Raises :exc:`StoreFailed`.
         """
         last = self.last_index()
         is_new = stored > self._stored_boundary[0]
@@ -273,19 +291,20 @@ class LogStore:
         extents = self.journal.extents(max(self._stored, place[0]) + 1, last + 1)
         self._stored = last
         checkpoint = Checkpoint(self.journal.position, self.hard_state, place, last)
-        # Readers may need the entries up to the new boundary until this flush is done.
+        # Delete entries only up to the previous flush's boundary.  Readers can still ask for later
+        # ones until this flush has finished, so the next flush deletes those.
         compacted = self._stored_boundary[0]
         return LogFlush(self, boundary, checkpoint, [replace(each) for each in extents], compacted)
 
     def flushed(self, checkpoint: Checkpoint, boundary: int) -> None:
-        """Forget the entries that are no longer needed, and let the journal be overwritten."""
+        """After a flush, compact the log up to ``boundary`` and let the journal space be reused."""
         self.journal.release(checkpoint.position)
         self.journal.forget(boundary)
         self._stored_boundary = checkpoint.boundary
         self._move_boundary()
 
     def _move_boundary(self) -> None:
-        """Raise the boundary to the oldest entry that the journal or the database still has."""
+        """Advance the start of the log to the oldest entry still in the journal or the database."""
         boundary = self._stored_boundary
         oldest = self.journal.oldest
         if oldest is not None and oldest.first <= boundary[0]:
@@ -295,7 +314,10 @@ class LogStore:
             self._window.trim(boundary[0])
 
     def checkpoint_after(self, meta: SnapshotMeta) -> Checkpoint:
-        """Return the checkpoint of an empty log after a snapshot.  No batch may be under way."""
+        """Return the checkpoint of the empty log that follows the snapshot ``meta``.
+
+        No log write may be in flight.
+        """
         hard = self.hard_state
         if hard.term < meta.term:
             hard = HardState(meta.term)
@@ -303,12 +325,15 @@ class LogStore:
         return Checkpoint(self.journal.position, hard, (meta.index, meta.term), meta.index)
 
     def restart(self, checkpoint: Checkpoint) -> None:
-        """Begin again after a snapshot was installed."""
+        """Reset the log to ``checkpoint`` after a snapshot has been installed."""
         self.begin(checkpoint)
         self.journal.restart()
 
     def trailing(self, bytes_max: int) -> int:
-        """Return the index after which the journal has about ``bytes_max`` of entries, or 0."""
+        """Return the index that precedes the journal's newest ``bytes_max`` bytes of entries.
+
+        The result is rounded to a whole record, and is 0 if the journal holds less than that.
+        """
         extents = self.journal.extents(0, self.last_index() + 1)
         for extent in reversed(extents):
             bytes_max -= extent.size
@@ -323,7 +348,7 @@ class LogStore:
         return sum(extent.size for extent in extents) + self.database.size(ENTRY, ENTRY_END)
 
     def forget_recent(self) -> None:
-        """Release the memory of all entries but the newest, which every append needs."""
+        """Evict all entries from memory except the newest, which the next append needs."""
         self._window.trim(self._window.end - 2)
         self.journal.release_memory()
 

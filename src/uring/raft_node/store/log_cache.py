@@ -1,4 +1,4 @@
-"""The newest entries of the log, in memory."""
+"""An in-memory cache of the newest Raft log entries."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from attrs import define, field
 from uring.raft_node.raft.types import Entry
 
 ENTRY_OVERHEAD = 200
-"""The estimated memory of an entry in addition to its data and its record, in bytes."""
+"""The estimated memory overhead per entry in bytes, on top of its data and encoded record."""
 
 
 def size_of(entry: Entry) -> int:
-    """Return the estimated memory of ``entry`` in bytes."""
+    """Return the estimated memory usage of ``entry`` in bytes."""
     return len(entry.data) + len(entry.record) + ENTRY_OVERHEAD
 
 
 @define
 class EntryWindow:
-    """The newest consecutive entries of the log, up to a limit in bytes.
+    """A cache of the log's newest entries, limited to about ``limit`` bytes.
 
-    ``end`` is the index after the last entry.  The entries that were added last stay, however large
-    they are, because they are applied soon.
+    ``end`` is the index after the last entry.  The most recently added batch is always kept,
+    however large it is, because it is about to be applied.
     """
 
     limit: int
@@ -32,21 +32,21 @@ class EntryWindow:
 
     @property
     def start(self) -> int:
-        """The first index in memory; equal to ``end`` when there is none."""
+        """The index of the first cached entry, or ``end`` if the cache is empty."""
         return self.end - len(self.entries)
 
     def get(self, index: int) -> Entry:
-        """Return the entry at ``index``, which must lie in ``start <= index < end``."""
+        """Return the entry at ``index``, which must satisfy ``start <= index < end``."""
         return self.entries[index - self.end]
 
     def reset(self, end: int) -> None:
-        """Forget all entries; the next one has the index ``end``."""
+        """Empty the cache.  The next entry to be added has the index ``end``."""
         self.entries.clear()
         self._bytes = 0
         self.end = end
 
     def extend(self, entries: Sequence[Entry]) -> None:
-        """Add entries at the end, after removing those that they replace."""
+        """Append ``entries``, first dropping any cached entries at or after their first index."""
         first = entries[0].index
         if first <= self.start:
             self.reset(first)
@@ -56,12 +56,13 @@ class EntryWindow:
         self.entries.extend(entries)
         self._bytes += sum(map(size_of, entries))
         self.end += len(entries)
-        # Removing the first entries moves all others, so this waits for an eighth of the limit.
+        # Deleting from the front of a list shifts all other items.  To do that rarely, let the
+        # cache exceed its limit by an eighth before shrinking it.
         if self._bytes > self.limit + self.limit // 8:
             self._shrink(len(entries))
 
     def trim(self, index: int) -> None:
-        """Forget the entries up to ``index``."""
+        """Evict the entries up to and including ``index``."""
         if index >= self.start:
             self._drop(0, min(index + 1, self.end) - self.start)
 

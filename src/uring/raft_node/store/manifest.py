@@ -1,15 +1,15 @@
-"""Finds the incomplete record that a power cut can leave at the end of LevelDB's MANIFEST.
+"""Finds the torn record that a power cut can leave at the end of LevelDB's MANIFEST.
 
-A MANIFEST has the format of LevelDB's write-ahead logs (doc/log_format.md in its source): blocks of
-32 KiB that hold fragments.  Each fragment begins with a masked CRC-32C over type and content (4
-bytes), the length of the content (2) and the type (1), all little-endian.  A record is one fragment
-or several.
+A MANIFEST has the same format as LevelDB's write-ahead logs (doc/log_format.md in its source).  A
+record is split into one or more fragments, which are stored in blocks of 32 KiB.  A fragment's
+header has a masked CRC-32C of the type and content (4 bytes), the content's length (2 bytes) and
+the type (1 byte), all little-endian.
 
-After a power cut, any of the pages that were not synced may be missing: they read as zeros, or the
-file ends before them.  LevelDB syncs each record before it writes the next one, so only the last
-record can be incomplete.  LevelDB would refuse such a file, or skip the missing part silently, so
-the incomplete record has to be removed first.  This is safe, because LevelDB deletes the files that
-a record replaces only after it has synced the record.
+After a power cut, any unsynced page may be missing: it reads as zeros, or the file ends before it.
+LevelDB syncs each record before it writes the next, so only the last record can be torn.  LevelDB
+would refuse to open such a file, or silently skip the missing part, so the torn record has to be
+removed first.  That is safe, because LevelDB deletes the files that a record makes obsolete only
+after it has synced the record.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from uring.raft_node.store.failures import StoreDamaged
 
 BLOCK = 32 * 1024
 SECTOR = 512
-"""The smallest part of a page that a disk writes as a whole."""
+"""The smallest unit, in bytes, that a disk writes atomically."""
 HEADER = struct.Struct("<IHB")
 FULL, FIRST, MIDDLE, LAST = range(1, 5)
 
 _EDIT = re.compile(rb"(?s)(?=.{6}[\x01\x02])")
-"""Matches where a record may begin."""
+"""Matches every offset where a record could start: a header with the type FULL or FIRST."""
 
 
 def find_torn_record(path: Path) -> int | None:
-    """Return where the incomplete last record of a MANIFEST begins, or None if there is none.
+    """Return the offset of a MANIFEST's torn last record, or None if it has none.
 
-    Checksums are only computed where a sector may be missing, because that is slow in Python;
-    LevelDB verifies all of them.  Raises :exc:`StoreDamaged` for damage that is not the result of a
-    power cut.
+    Raises :exc:`StoreDamaged` for corruption that a power cut cannot explain.  Computing checksums
+    is slow in Python, so this does it only where a sector may be missing.  LevelDB verifies all of
+    them when it opens the file.
     """
     data = path.read_bytes()
     begin, end = _find_last_record(data)
@@ -57,7 +57,7 @@ def find_torn_record(path: Path) -> int | None:
 
 
 def _find_last_record(data: bytes) -> tuple[int, int]:
-    """Return begin and end of the last record that is complete according to its headers."""
+    """Return the start and end offsets of the last record whose fragment headers are complete."""
     last = (0, 0)
     begin = at = 0
     expected = (FULL, FIRST)
@@ -74,13 +74,15 @@ def _find_last_record(data: bytes) -> tuple[int, int]:
 
 
 def _align(at: int) -> int:
-    """Return where the next fragment begins: no header is split between two blocks."""
+    """Skip the padding at a block's end, if ``at`` leaves no room for a fragment header."""
     left = BLOCK - at % BLOCK
     return at + left if left < HEADER.size else at
 
 
 def _read_header(data: bytes, at: int) -> tuple[int, int, int] | None:
-    """Return type, begin and end of the fragment that follows ``at``; None if none can be there."""
+    """Return the type, start and end of the fragment at ``at``, or None if its header is
+    invalid.
+    """
     at = _align(at)
     if at + HEADER.size > len(data):
         return None
@@ -96,22 +98,23 @@ def _is_intact(data: bytes, begin: int, end: int) -> bool:
 
 
 def _skip_intact(data: bytes, at: int) -> int:
-    """Return the begin of the first fragment from ``at`` on that has a wrong checksum."""
+    """Return the offset of the first fragment at or after ``at`` that is missing or corrupt."""
     while (fragment := _read_header(data, at)) and _is_intact(data, *fragment[1:]):
         at = fragment[2]
     return _align(at)
 
 
 def _lacks_sector(data: bytes, begin: int, end: int) -> bool:
-    """Tell whether a sector has only zeros in the part between ``begin`` and ``end``."""
+    """Return whether any sector's part of ``data[begin:end]`` is all zeros, as if never written."""
     starts = (begin, *range(begin - begin % SECTOR + SECTOR, end, SECTOR))
     return any(not data[at : min(at - at % SECTOR + SECTOR, end)].strip(b"\0") for at in starts)
 
 
 def _is_torn(data: bytes, at: int) -> bool:
-    """Tell whether missing pages explain why there is no intact fragment at ``at``.
+    """Return whether the invalid fragment at ``at`` can be explained by unwritten pages.
 
-    Otherwise, the fragment is damaged.  A damaged length may even exceed the end of the file.
+    If not, it is corrupt.  A length that points past the end of the file does not prove a torn
+    write, because the length field itself may be corrupt.
     """
     end = min(at - at % BLOCK + BLOCK, len(data))
     if at + HEADER.size > end:
@@ -132,7 +135,7 @@ _TABLE = tuple(map(_remainder, range(256)))
 
 
 def _checksums(data: bytes) -> Iterator[int]:
-    """Yield the masked CRC-32C of the first byte, of the first two, and so on."""
+    """Yield the masked CRC-32C of every non-empty prefix of ``data``, shortest first."""
     value = 0xFFFFFFFF
     for byte in data:
         value = _TABLE[(value ^ byte) & 0xFF] ^ (value >> 8)

@@ -1,8 +1,9 @@
-"""Keeps LevelDB's files open, so that deleting them does not stop the node.
+"""Keeps LevelDB's files open, so that reads do not stall while LevelDB deletes them.
 
-LevelDB 1.22 deletes old files while it holds the mutex that every read needs.  Freeing the blocks
-of the tables of one merge can take a second, above all on a file system that discards them at once.
-Of a file that is still open, only the name is deleted.  Its blocks are freed when it is closed.
+LevelDB 1.22 deletes obsolete files while holding the mutex that every read needs.  Freeing the disk
+blocks of one compaction's tables can take a second, especially on a file system that discards
+blocks immediately.  Deleting a file that is still open only removes its name, which is fast.  The
+blocks are freed when this module closes the file, outside LevelDB's mutex.
 """
 
 from __future__ import annotations
@@ -15,23 +16,25 @@ from pathlib import Path
 from attrs import define, field
 
 FILES_MAX = 64
-"""The limit for the open files.  The newest ones are kept, because LevelDB deletes them soonest."""
+"""The maximum number of files held open.  Newer files are preferred, because LevelDB deletes them
+soonest."""
 LARGE_BYTES = 4 << 20
-"""A file of this size comes from a flush, and takes precedence.  A merge writes smaller ones."""
+"""Files of at least this size are held open in preference to others.  They come from flushes;
+compactions write smaller files."""
 
 
 @define(eq=False)
 class HeldFiles:
-    """The tables and write-ahead logs of one database.  Only one thread at a time may use it."""
+    """Holds a database's tables and write-ahead logs open.  Not safe for concurrent use."""
 
     _path: Path
     _descriptors: dict[Path, int] = field(factory=dict, init=False)
 
     def update(self) -> None:
-        """Open the files that are new, and free those that were deleted, which may take long."""
+        """Open new files and close deleted ones.  Closing frees their blocks, which can be slow."""
         wanted = self._wanted()
         for path in wanted - self._descriptors.keys():
-            with suppress(OSError):  # it was deleted meanwhile, or no descriptor is free
+            with suppress(OSError):  # the file was just deleted, or descriptors have run out
                 self._descriptors[path] = os.open(path, os.O_RDONLY)
         for path in self._descriptors.keys() - wanted:
             os.close(self._descriptors.pop(path))

@@ -1,4 +1,4 @@
-"""Iteration over a state together with changes that it does not contain yet."""
+"""Iteration over stored items, merged with in-memory changes that are not stored yet."""
 
 from __future__ import annotations
 
@@ -13,28 +13,29 @@ from uring.raft_node.store.value_log import Value
 
 Item = tuple[bytes, bytes]
 Stored = Callable[[bytes, bytes], Iterator[Item]]
-"""Yields the items below an overlay, from a key up to, but not including, another one."""
+"""A function that yields the stored items with ``start <= key < stop``, ignoring the overlay."""
 
 HIDDEN_KEYS = 16
-"""The number of consecutive changed keys from which it is faster to seek than to skip them."""
+"""The minimum run of consecutive changed keys for which seeking past it beats skipping each key."""
 
 
 @define(eq=False)
 class Overlay:
-    """Changes that hide the items of a state.
+    """A layer of in-memory changes that take precedence over the stored items.
 
-    The cost of an iteration depends on the keys that it yields, not on the number of changes.
-    Changes are sorted when an iteration begins, so that writers do not pay for the order.
+    An iteration's cost depends on the number of keys it yields, not on the number of changes.
+    Changes are sorted lazily when an iteration starts, so that writers do not pay for sorting.
     """
 
     unsorted: dict[bytes, Value | None] = field(factory=dict)
-    """The changes since the last iteration began; None deletes a key.  The owner adds to them."""
+    """Changes made since the last iteration started; None marks a deletion.  The overlay's owner
+    adds to this dict directly."""
     _sorted: _SortedChanges = field(factory=lambda: _SortedChanges(), init=False)
     _iterators: WeakSet[Iterator[Item]] = field(factory=WeakSet, init=False)
-    """The iterators that may still read ``_sorted``."""
+    """The live iterators over ``_sorted``.  While any exist, it is copied before an update."""
 
     def iterate(self, stored: Stored, start: bytes, stop: bytes) -> Iterator[Item]:
-        """Yield the items from ``start`` up to ``stop``, without changes that are added later."""
+        """Yield the merged items with ``start <= key < stop``.  Later changes are not visible."""
         if self.unsorted:
             if self._iterators:
                 self._sorted = self._sorted.copy()
@@ -50,10 +51,11 @@ class Overlay:
 class _SortedChanges:
     _changes: dict[bytes, Value | None] = field(factory=dict)
     _present: SortedList = field(factory=SortedList)
-    """The changed keys that have a value."""
+    """The changed keys that have a value, i.e. were not deleted."""
     _hidden: SortedDict = field(factory=SortedDict)
-    """The start and the stop of ranges in which all stored keys are changed.  These ranges do not
-    touch each other.  They stay valid, because a change is never removed."""
+    """Maps start to stop for key ranges in which a change overrides every stored key, so that
+    iterations can skip them.  The ranges never touch.  They stay valid because changes are never
+    removed from an overlay."""
 
     def copy(self) -> _SortedChanges:
         return _SortedChanges(dict(self._changes), self._present.copy(), self._hidden.copy())
@@ -79,7 +81,10 @@ class _SortedChanges:
         return heapq.merge(changed, unchanged)
 
     def _unchanged(self, stored: Stored, start: bytes, stop: bytes) -> Iterator[Item]:
-        """Yield the stored items that no change hides, and remember long runs of the others."""
+        """Yield the stored items that no change overrides.
+
+        Long runs of overridden keys are recorded in ``_hidden``, so later iterations skip them.
+        """
         run_start = start
         run_length = 0
         while start < stop:
@@ -101,7 +106,9 @@ class _SortedChanges:
             self._hide(run_start, stop)
 
     def _next_hidden(self, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
-        """Return the first hidden range between two keys, or an empty range at ``stop``."""
+        """Return the first hidden range that overlaps ``start`` to ``stop``, or ``(stop,
+        stop)``.
+        """
         if self._hidden:
             for each in self._hidden.islice(max(0, self._hidden.bisect_right(start) - 1)):
                 if each >= stop:
@@ -111,7 +118,7 @@ class _SortedChanges:
         return stop, stop
 
     def _hide(self, start: bytes, stop: bytes) -> None:
-        """Add a hidden range, and join it with those that it touches."""
+        """Add a hidden range, merging it with any ranges that it overlaps or touches."""
         for each in self._hidden.irange(maximum=start, reverse=True):
             if self._hidden[each] >= start:
                 start = each

@@ -1,9 +1,9 @@
-"""Changes that are committed to the state, but not yet written to LevelDB.
+"""A write buffer for changes that are committed to the state but not yet written to LevelDB.
 
-Most commands change keys that were changed a moment ago.  Each write to LevelDB costs a system
-call, and space in the memtable and in a table.  So changes are gathered in memory, and only the
-last change of each key is written.  A crash loses nothing, because the log has all changes until
-LevelDB has flushed them.
+Most commands change keys that were changed a moment ago, and every write to LevelDB costs a system
+call plus space in the memtable and in a table.  Changes are therefore collected in memory, in
+batches called *generations*, and only each key's last change in a generation is written.  A crash
+loses nothing, because the Raft log keeps every change until LevelDB has flushed it.
 """
 
 from __future__ import annotations
@@ -19,29 +19,30 @@ from uring.raft_node.store.state_cache import size_of
 from uring.raft_node.store.value_log import Value
 
 PENDING_BYTES = 2 << 20
-"""The size from which a generation is written, which takes a thread some 12 ms."""
+"""The size at which a generation is written to LevelDB.  That write takes about 12 ms."""
 
 
 @define(eq=False)
 class Generation:
-    """The changes of several commits, which are written together or not at all."""
+    """The changes of several consecutive commits, written to LevelDB as one atomic batch."""
 
     writes: dict[bytes, bytes | None] = field(factory=dict)
     appended: dict[bytes, Value] = field(factory=dict)
-    """The new records that only iterators read."""
+    """New append-only records.  They are visible to iterators, but not to lookups by key."""
     covered: Covered | None = None
-    """The last log entry of this generation; None while more commits are added to it."""
+    """The last log entry that this generation covers.  None until the generation is sealed."""
     is_empty: bool = True
-    """Whether nothing was committed, not even that an entry without effect was applied."""
+    """Whether there was no commit yet.  A commit that only advances the applied index counts."""
     size: int = 0
-    """The size of all committed records, including those that were replaced."""
+    """The total size of the committed records in bytes, including those since overwritten."""
     has_deletions: bool = False
     has_job: bool = False
-    """Whether a job will write it.  Otherwise only a view has needed it, and may never be read."""
+    """Whether a job exists to write this generation.  If not, it was sealed for a view, which
+    writes it only if the view is ever read."""
     written: bool = False
-    """Whether the generation was written; set in any thread."""
+    """Whether the generation has been written to LevelDB.  Any thread may set this."""
     on_written: list[Callable[[], None]] = field(factory=list)
-    """Called after the write, before any later one."""
+    """Callbacks to run after this generation is written, and before the next one is."""
 
     def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, Value]) -> int:
         """Add the changes of one commit, and return their size."""
@@ -56,25 +57,29 @@ class Generation:
 
 @define(eq=False)
 class Pending:
-    """The generation that gets new commits, and older ones that are being written."""
+    """All unwritten changes: the open generation, and older ones that are being written."""
 
     current: Generation = field(factory=Generation)
     writing: deque[Generation] = field(factory=deque)
-    """The generations that are being written, the oldest first."""
+    """The sealed generations, oldest first.  They stay here until they have been written."""
     size: int = field(default=0, init=False)
-    """The size of all generations."""
+    """The total size of all generations in bytes."""
     _overlay: Overlay | None = field(default=None, init=False)
-    """All changes that LevelDB may lack, and perhaps older ones; None until an iteration."""
+    """A sorted index of all unwritten changes, built when an iteration first needs it.  It may also
+    contain changes that have been written since."""
     _outdated: int = field(default=0, init=False)
-    """The size of the changes in the overlay that were written."""
+    """The size in bytes of the overlay's changes that have already been written to LevelDB."""
 
     @property
     def has_job(self) -> bool:
-        """Whether a job is writing a generation.  Each job writes all older ones, too."""
+        """Whether a job is writing generations.
+
+        Checking the oldest is enough, because a job always includes all older generations.
+        """
         return bool(self.writing) and self.writing[0].has_job
 
     def has_deletions(self) -> bool:
-        """Tell whether keys are deleted, for which the writer reads their neighbours."""
+        """Return whether any key is deleted, which makes the write read neighbouring keys."""
         return any(each.has_deletions for each in (*self.writing, self.current))
 
     def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, Value]) -> None:
@@ -85,7 +90,7 @@ class Pending:
             self._overlay.unsorted.update(appended)
 
     def overlay(self) -> Overlay:
-        """Return all changes, for an iteration."""
+        """Return the pending changes as an overlay, for merging with a LevelDB iteration."""
         if self._overlay is None:
             self._overlay = Overlay()
             self._outdated = 0
@@ -95,7 +100,7 @@ class Pending:
         return self._overlay
 
     def seal(self, covered: Covered) -> None:
-        """Let the present generation be written, and begin a new one."""
+        """Close the current generation so that it can be written, and start a new one."""
         self.current.covered = covered
         self.writing.append(self.current)
         self.current = Generation()
@@ -106,12 +111,15 @@ class Pending:
             written = self.writing.popleft().size
             self.size -= written
             self._outdated += written
-        # A new overlay then costs less than the changes that have made it necessary.
+        # Discard the overlay once most of it has been written.  Waiting until then amortizes the
+        # cost: rebuilding it is cheaper than the writes that made it outdated.
         if self._overlay is not None and self._outdated > self.size:
             self._overlay = None
 
     def clear(self) -> None:
-        """Discard all changes, also those that a thread has not written yet."""
+        """Discard all changes, and mark sealed generations as written so that no thread writes
+        them.
+        """
         for generation in self.writing:
             generation.written = True
         self.writing.clear()

@@ -1,9 +1,9 @@
-"""Keys and values of the database.
+"""The layout of the LevelDB database: its keys, and the encoding of its metadata records.
 
-Integers in keys are big-endian, so that keys sort by number.  Small records are MessagePack after a
-CRC-32 of the key and the content.  Log entries have a checksum of their own (see
-:mod:`uring.raft_node.raft.encoding`).  The replicated state relies on LevelDB's block checksums,
-which are verified by every read.
+Integers in keys are big-endian, so that keys sort numerically.  A metadata record is a CRC-32 of
+the key and the content, followed by the content as MessagePack.  Log entries have their own
+checksum (see :mod:`uring.raft_node.raft.encoding`).  The replicated state relies on LevelDB's block
+checksums, which every read verifies.
 """
 
 from __future__ import annotations
@@ -23,22 +23,23 @@ from uring.raft_node.store.leveldb import Readable, read
 T = TypeVar("T")
 
 FORMAT_VERSION = 2
-"""The format of the data directory.  It increases when older programs would misread it."""
+"""The version of the data directory's format.  Increase it whenever an older release would misread
+the directory."""
 
-# The records of this node.
+# Keys of this node's own metadata, which is not replicated.
 FORMAT = b"\x00format"
 IDENTITY = b"\x00identity"
 INSTALLED = b"\x00installed"
 CHECKPOINT = b"\x00checkpoint"
-# The replicated state, which snapshots contain.
+# Keys of the replicated state, which is what a snapshot contains.
 COVERED = b"\x01covered"
 DATA = b"\x02"
 DATA_END = b"\x03"
 APPENDED, APPENDED_END = DATA + b"c", DATA + b"d"
-"""The range of the keys that are only appended.  Each new one is greater than all earlier ones."""
+"""The range of append-only keys.  Each new key in it sorts after all existing ones."""
 SNAPSHOT_START = b"\x01"
 SNAPSHOT_END = DATA_END
-# The log entries that a flush has stored.
+# Keys of the log entries that a flush has copied from the journal.
 ENTRY = b"\x03"
 ENTRY_END = b"\x04"
 
@@ -46,7 +47,7 @@ _CRC_BYTES = 4
 
 
 class Covered(Struct, frozen=True):
-    """The last log entry that the state contains, and the members and the version at that entry."""
+    """The last log entry applied to the stored state, and the cluster's metadata at that entry."""
 
     index: int = 0
     term: int = 0
@@ -57,15 +58,15 @@ class Covered(Struct, frozen=True):
 
 @frozen
 class Checkpoint:
-    """The log as it was when the database was flushed.  The journal has all later changes."""
+    """The extent of the Raft log at the last database flush.  Later changes are in the journal."""
 
     position: Position = Factory(Position)
-    """The first record of the journal that the database lacks."""
+    """The first journal record that is not reflected in the database.  Recovery starts here."""
     hard_state: HardState = Factory(HardState)
     boundary: tuple[int, int] = (0, 0)
     """The index and the term of the last compacted entry."""
     last: int = 0
-    """The index of the last entry."""
+    """The index of the last log entry."""
 
 
 def entry_key(index: int) -> bytes:
@@ -74,13 +75,13 @@ def entry_key(index: int) -> bytes:
 
 
 def encode(key: bytes, value: object) -> bytes:
-    """Return the record of ``value`` under ``key``."""
+    """Encode ``value`` as a metadata record, with a checksum that also covers ``key``."""
     content = msgspec.msgpack.encode(value)
     return zlib.crc32(key + content).to_bytes(_CRC_BYTES) + content
 
 
 def decode(key: bytes, record: bytes, kind: type[T]) -> T:
-    """Return the value in a record.  Raises :exc:`StoreDamaged`."""
+    """Verify and decode a metadata record.  Raises :exc:`StoreDamaged`."""
     content = record[_CRC_BYTES:]
     if record[:_CRC_BYTES] != zlib.crc32(key + content).to_bytes(_CRC_BYTES):
         raise StoreDamaged(f"checksum mismatch in record {key!r}")
@@ -91,6 +92,9 @@ def decode(key: bytes, record: bytes, kind: type[T]) -> T:
 
 
 def load(db: Readable, key: bytes, kind: type[T]) -> T | None:
-    """Return the value under ``key``, or None.  Raises :exc:`StoreDamaged`."""
+    """Read and decode the metadata record at ``key``, or return None if there is none.
+
+    Raises :exc:`StoreDamaged`.
+    """
     record = read(db, key)
     return None if record is None else decode(key, record, kind)

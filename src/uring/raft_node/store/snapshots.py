@@ -1,7 +1,10 @@
-"""Snapshots of the state, which nodes send in chunks, and install by renaming directories.
+"""Raft snapshots of the state: reading them in chunks, receiving them, and installing them.
 
-A chunk consists of records: the length of the key, the length of the value (4 bytes each), the key
-and the value.  The digest is the SHA-256 of all records, and does not depend on the chunks.
+A snapshot is received into a new database, ``db.new``, and installed by renaming directories.
+
+A chunk is a sequence of records.  Each record has the key's length and the value's length (4 bytes
+each), then the key and the value.  A snapshot's digest is the SHA-256 of all its records, so it
+does not depend on how they are split into chunks.
 """
 
 from __future__ import annotations
@@ -57,7 +60,7 @@ _LENGTHS = struct.Struct(">II")
 
 @frozen
 class SnapshotSummary:
-    """The number, the size and the SHA-256 of all records of a snapshot."""
+    """A snapshot's record count, total size and SHA-256, which the receiver verifies."""
 
     count: int
     length: int
@@ -65,7 +68,7 @@ class SnapshotSummary:
 
 
 class SnapshotRejected(Exception):
-    """The received snapshot is incomplete or wrong; the present state is kept."""
+    """A received snapshot is incomplete or invalid.  The node keeps its current state."""
 
 
 @define(eq=False)
@@ -75,7 +78,9 @@ class _Tally:
     _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
 
     def add(self, records: bytes, count: int) -> None:
-        """Add many records at once, because each update gives the interpreter to other threads."""
+        """Count and hash a batch of records.  Hashing them singly would release the GIL
+        each time.
+        """
         self.count += count
         self.length += len(records)
         self._hash.update(records)
@@ -86,32 +91,36 @@ class _Tally:
 
 @define(eq=False)
 class SnapshotReader(StateView):
-    """Reads a snapshot of the state at one applied index, without later changes.
+    """Reads the state as of one applied index, as the chunks of a snapshot.
 
-    It can be used in any thread.  After another snapshot has been installed, reads raise
-    :exc:`RuntimeError`.
+    It can be used from any thread.  Reads raise :exc:`RuntimeError` once this node has installed
+    another snapshot.
     """
 
     meta: SnapshotMeta
     _skipped: tuple[bytes, bytes]
-    """The first key that the snapshot leaves out, and the end of this range."""
+    """The start (inclusive) and end (exclusive) of the key range that the snapshot omits."""
     _replaced: dict[bytes, bytes | None] = field(factory=dict, init=False)
     _tally: _Tally = field(factory=_Tally, init=False)
     _frontier: bytes = field(default=SNAPSHOT_START, init=False)
     _ended: bool = field(default=False, init=False)
 
     def select(self, skipped: tuple[bytes, bytes], replaced: Mapping[bytes, bytes | None]) -> None:
-        """Before the first chunk: skip another range, and replace keys, or omit them for None."""
+        """Change what the snapshot contains.  Call this before reading the first chunk.
+
+        ``skipped`` becomes the omitted key range.  ``replaced`` overrides the values of single
+        keys, where None omits the key.
+        """
         self._skipped = DATA + skipped[0], DATA + skipped[1]
         self._replaced = {DATA + key: value for key, value in sorted(replaced.items())}
 
     def read(self, from_key: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
-        """Return a chunk and the position of the next one, None after the last.
+        """Return the chunk at ``from_key`` and the next chunk's position, or None at the end.
 
-        ``from_key`` is b"" or a position that a reader at this index has returned, perhaps the
-        reader of a previous leader.  Chunks can be read again.  A chunk has at least one record,
-        then up to ``max_bytes``.  Raises :exc:`StoreFailed`, and :exc:`ValueError` for a key
-        outside the snapshot.
+        ``from_key`` is b"" or a position returned by any reader at the same index, including a
+        previous leader's.  A chunk can be read more than once.  It has at most ``max_bytes``,
+        except that its first record is always included.  Raises :exc:`ValueError` for a key outside
+        the snapshot, or :exc:`StoreFailed`.
         """
         start = from_key or SNAPSHOT_START
         if not SNAPSHOT_START <= start <= SNAPSHOT_END:
@@ -123,7 +132,10 @@ class SnapshotReader(StateView):
         return chunk, following
 
     def _advance(self, position: bytes, max_bytes: int) -> None:
-        """Count the records before ``position``, because the summary is of the whole snapshot."""
+        """Hash any unread records before ``position``.
+
+        A resumed transfer skips them, but the summary must cover the whole snapshot.
+        """
         following: bytes | None = self._frontier
         while following is not None and self._frontier < position:
             _, following = self._collect(self._frontier, max_bytes)
@@ -148,7 +160,9 @@ class SnapshotReader(StateView):
         return b"".join(records), None if is_last else following
 
     def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the records from ``start`` on.  The gate is held until the iterator is dropped."""
+        """Yield the records from ``start`` on, holding the view's locks until the iterator is
+        dropped.
+        """
         replaced = self._replaced.items()
         added = [(key, value) for key, value in replaced if key >= start and value is not None]
         return heapq.merge(added, self._stored(start)) if added else self._stored(start)
@@ -175,27 +189,27 @@ class SnapshotWriter:
     _directory: Path
     _health: Health
     place: tuple[int, int] = field(default=(0, 0), init=False)
-    """The index and the term of the snapshot, known when it is finished."""
+    """The snapshot's index and term.  Set by :meth:`finish`."""
     finished: bool = field(default=False, init=False)
     _db: LevelDB | None = field(default=None, init=False)
-    """None until the first chunk is written."""
+    """The database in ``db.new/``, or None until the first chunk is written."""
     _tally: _Tally = field(factory=_Tally, init=False)
     _last: bytes = field(default=b"", init=False)
     _accepted: list[Item] = field(factory=list, init=False)
-    """The keys and values that are not written yet."""
+    """The items of accepted chunks that have not been written to the database yet."""
 
     @property
     def position(self) -> bytes:
-        """The key from which the reader must send the next chunk."""
+        """The key at which the sender must start the next chunk."""
         return self._last + b"\x00" if self._last else b""
 
     def write(self, chunk: bytes) -> None:
-        """Add a chunk.  Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` if it is wrong."""
+        """Validate a chunk and write it.  Raises :exc:`SnapshotRejected` or :exc:`StoreFailed`."""
         self.accept(chunk)
         self.write_accepted()
 
     def accept(self, chunk: bytes) -> None:
-        """Check a chunk, and keep it in memory.  Raises :exc:`SnapshotRejected`."""
+        """Validate a chunk and buffer it in memory.  Raises :exc:`SnapshotRejected`."""
         items = split_chunk(chunk)
         for key, _ in items:
             if not max(self._last, SNAPSHOT_START) <= key < SNAPSHOT_END or key == self._last:
@@ -205,7 +219,7 @@ class SnapshotWriter:
         self._accepted += items
 
     def write_accepted(self) -> None:
-        """Write the chunks that are kept in memory.  Raises :exc:`StoreFailed`."""
+        """Write the buffered chunks to the new database.  Raises :exc:`StoreFailed`."""
         if self._accepted:
             with self._health, self._open().write_batch(transaction=True) as batch:
                 for key, value in self._accepted:
@@ -213,9 +227,10 @@ class SnapshotWriter:
             self._accepted = []
 
     def finish(self, expected: SnapshotSummary, meta: SnapshotMeta) -> None:
-        """Check the received snapshot, and make it durable.
+        """Verify the received snapshot against ``expected`` and ``meta``, and make it durable.
 
-        Raises :exc:`StoreFailed`, and :exc:`SnapshotRejected` after removing a wrong snapshot.
+        A snapshot that does not match is removed, and :exc:`SnapshotRejected` is raised.  Can also
+        raise :exc:`StoreFailed`.
         """
         self.write_accepted()
         with self._health:
@@ -235,7 +250,9 @@ class SnapshotWriter:
         self.finished = True
 
     def complete(self, identity: Identity, checkpoint: Checkpoint) -> None:
-        """Add the records of this node, so that the database can replace the present one."""
+        """Add this node's own metadata to the new database, which is then ready to be
+        swapped in.
+        """
         with self._health:
             db = self._open()
             complete(db, identity, checkpoint, self.place)
@@ -250,7 +267,7 @@ class SnapshotWriter:
         self.finished = False
 
     def _open(self) -> LevelDB:
-        """Return the new database, which the first call creates."""
+        """Return the new database, creating it on the first call."""
         if self._db is None:
             path = self._directory / DATABASE_NEW
             if path.exists():
@@ -280,10 +297,10 @@ def split_chunk(chunk: bytes) -> list[Item]:
 def complete(
     db: LevelDB, identity: Identity, checkpoint: Checkpoint, place: tuple[int, int] = (0, 0)
 ) -> None:
-    """Write the records that mark a database as complete, and flush everything.
+    """Write the metadata records that mark a new database as complete, and flush it.
 
-    An interrupted flush stores only the first batches, so these records are never stored without
-    all others.
+    An interrupted flush keeps only a prefix of the batches, and this batch is the last.  If these
+    records exist after a crash, so does everything else.
     """
     with db.write_batch(transaction=True) as batch:
         batch.put(FORMAT, encode(FORMAT, FORMAT_VERSION))
@@ -294,7 +311,7 @@ def complete(
 
 
 def swap_in(directory: Path) -> None:
-    """Replace the database ``db`` by the complete ``db.new``, and keep it as ``db.old``."""
+    """Rename ``db`` to ``db.old``, and the completed ``db.new`` to ``db``."""
     old = directory / DATABASE_OLD
     if old.exists():
         shutil.rmtree(old)
@@ -304,13 +321,17 @@ def swap_in(directory: Path) -> None:
 
 
 def repair(directory: Path) -> None:
-    """Finish or undo a swap that a crash has interrupted.  Raises :exc:`StoreDamaged`."""
+    """Finish or roll back a :func:`swap_in` that a crash interrupted.
+
+    Raises :exc:`StoreDamaged`.
+    """
     state, new, old = (directory / name for name in (DATABASE, DATABASE_NEW, DATABASE_OLD))
-    # If a process was killed before it synced its renames, a power cut could still undo them after
-    # the log has come to rely on them.
+    # The previous process may have been killed before it synced its renames.  Sync them now, or a
+    # power cut could undo them after new log entries have been written that depend on them.
     sync_directory(directory)
     if state.exists():
-        shutil.rmtree(new, ignore_errors=True)  # opening the database may need its space
+        # Remove it first: opening the database may need the disk space.
+        shutil.rmtree(new, ignore_errors=True)
         return
     if new.exists() and _is_complete(new):
         new.rename(state)
@@ -333,7 +354,7 @@ def _is_complete(path: Path) -> bool:
 
 
 def remove_leftovers(directory: Path) -> None:
-    """Remove the directories that an installation has left, whether it was finished or not."""
+    """Remove the temporary directories of a finished or abandoned snapshot installation."""
     for name in (DATABASE_NEW, DATABASE_OLD):
         shutil.rmtree(directory / name, ignore_errors=True)
     sync_directory(directory)

@@ -1,8 +1,8 @@
-"""The replicated state on disk, together with the index of the last entry applied to it.
+"""The replicated state on disk, stored together with the index of the last applied entry.
 
-Committed changes are collected in memory, are written to LevelDB in batches, and become durable
-when LevelDB flushes them.  After a crash the state is as it was flushed last, and the node applies
-the later entries of the log again.
+A committed change goes through three stages.  It is *pending* in memory, then *written* to LevelDB
+in a batch without a sync, and finally durable when LevelDB is *flushed*.  After a crash, the state
+is that of the last flush, and the node reapplies the later entries from the Raft log.
 """
 
 from __future__ import annotations
@@ -48,12 +48,13 @@ from uring.raft_node.store.transaction import StateTransaction
 from uring.raft_node.store.view import StateView
 
 DELETED_AT_ONCE = 1000
-"""Keys that are deleted in one batch; other writes wait for it."""
+"""The maximum number of keys deleted in one batch.  Other writes block during a batch."""
 LARGE, PENDING_MAX = 8, 24
-"""The limits for the changes that no thread is writing, and for all pending changes, as multiples
-of ``gather_bytes``.  The second one has room for the largest entry, and for small ones after it."""
+"""Backpressure thresholds, as multiples of ``gather_bytes``.  LARGE limits the pending changes that
+no thread is writing yet, and PENDING_MAX limits all pending changes.  PENDING_MAX leaves room for
+the largest possible entry plus some small ones."""
 ROOM = 3
-"""The same for the pending changes from which work that can wait should do so."""
+"""Deferrable work should wait once the pending changes reach this multiple of ``gather_bytes``."""
 
 
 @define(eq=False)
@@ -66,19 +67,19 @@ class StateStore:
     applied_index: int = field(default=0, init=False)
     applied_term: int = field(default=0, init=False)
     installed: tuple[int, int] = field(default=(0, 0), init=False)
-    """The index and the term of the snapshot that this state began with."""
+    """The index and term of the last installed snapshot, or (0, 0) if there was none."""
     conf_state: ConfState = field(default=ConfState(), init=False)
     member_addresses: dict[int, str] = field(factory=dict, init=False)
     cluster_version: int = field(default=1, init=False)
     """The cluster version; 1 if none is recorded."""
     synced_index: int = field(default=0, init=False)
-    """The applied index that is certainly durable.  Invariant: synced_index <= applied_index."""
+    """The last applied index that is known to be durable.  Never above ``applied_index``."""
     _is_syncing: bool = field(default=False, init=False)
-    """Whether a job of :meth:`sync` is under way."""
+    """Whether a job returned by :meth:`sync` has not finished yet."""
     _installations: int = field(default=0, init=False)
     """The number of snapshots that have replaced the state since it was opened."""
     gather_bytes: int = PENDING_BYTES
-    """The size of the pending changes above which they are written."""
+    """How many bytes of changes to accumulate in memory before writing them to LevelDB."""
     _pending: Pending = field(factory=Pending, init=False)
     cache: RecordCache = field(factory=RecordCache, init=False)
     _writer: DatabaseWriter = field(init=False)
@@ -102,10 +103,11 @@ class StateStore:
                 raise StoreDamaged("the state lacks its installation record")
             self.installed = installed
             covered = load(self.db, COVERED, Covered) or Covered()
-            # To find out that this key does not exist, LevelDB opens the tables of the last
-            # flushes.  That fails if one of them is cut off.
+            # Detect truncated tables at startup.  Looking up a key that does not exist makes
+            # LevelDB open the tables of the latest flushes, which fails if one is truncated.
             read(self.db, COVERED + b"\xff")
-        self.applied_index = self.synced_index = covered.index  # LevelDB has only flushed changes
+        # After opening, LevelDB contains only flushed changes.
+        self.applied_index = self.synced_index = covered.index
         self.applied_term = covered.term
         self.cluster_version = covered.cluster_version
         self.conf_state = covered.conf_state
@@ -123,7 +125,7 @@ class StateStore:
             health.check()
         if key in records:
             return records[key]
-        with self.database.gate, health:  # an installation waits for the gate
+        with self.database.gate, health:  # the gate keeps a snapshot from being installed
             for each in (self._pending.current, *reversed(self._pending.writing)):
                 if key in each.writes:
                     value = each.writes[key]
@@ -134,27 +136,27 @@ class StateStore:
         return value
 
     def get_all(self, keys: Sequence[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
-        """Return the values under ``keys``, or None where there is none.
+        """Return a dict of the values under ``keys``, with None for keys that do not exist.
 
-        After several MiB were read from the disk, the remaining keys are left out.
-        ``for_update`` says that the keys are about to be written (see :meth:`Database.read_all`).
-        Raises :exc:`StoreFailed`.
+        The result can be partial: once several MiB have been read from disk, the remaining keys are
+        omitted.  Set ``for_update`` if the keys are about to be written (see
+        :meth:`Database.read_all`).  Raises :exc:`StoreFailed`.
         """
         cached = self.cache.records
         found = {key: cached[key] for key in keys if key in cached}
         if len(found) < len(keys):
             missing = [key for key in keys if key not in found]
-            if missing:  # otherwise, only some keys were repeated
+            if missing:  # can be empty if ``keys`` has duplicates
                 found |= self._read(missing, for_update)
         return found
 
     def _read(self, keys: list[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
-        """Read records that the cache lacks, and add them to it."""
+        """Read keys that missed the cache, and add the results to the cache."""
         found: dict[bytes, bytes | None] = {}
-        with self.database.gate, self.health:  # an installation waits for the gate
+        with self.database.gate, self.health:  # the gate keeps a snapshot from being installed
             for each in (*self._pending.writing, self._pending.current):
                 found |= {key: each.writes[key] for key in filter(each.writes.__contains__, keys)}
-            # Neighbours are in the same block, and near to each other in the memtable.
+            # Sorted reads are faster: adjacent keys share a block, or are close in the memtable.
             missing = sorted(filterfalse(found.__contains__, keys))
             values = self.database.read_all([DATA + key for key in missing], for_update)
             found.update(zip(missing, values, strict=False))
@@ -162,41 +164,45 @@ class StateStore:
         return found
 
     def iterate(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[Item]:
-        """Yield the keys with ``prefix`` and their values, in ascending order.
+        """Yield the keys that start with ``prefix`` and their values, in ascending order.
 
-        The range begins at ``start``, and ends before ``stop`` if it is given; both are whole keys.
-        The keys are read in several steps, so the result may include later commits.  Raises
-        :exc:`StoreFailed`.
+        ``start`` (inclusive) and ``stop`` (exclusive) optionally narrow the range.  Both are full
+        keys, including the prefix.  Keys are read in chunks, so commits made during the iteration
+        may be visible.  Raises :exc:`StoreFailed`.
         """
         return self.iterate_range(*range_of(prefix, start, stop), with_values=True)
 
     def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
-        """Yield the keys of :meth:`iterate`, without reading their values."""
+        """Like :meth:`iterate`, but yield only the keys and do not read the values."""
         items = self.iterate_range(*range_of(prefix, start, stop), with_values=False)
         return (key for key, _ in items)
 
     def iterate_range(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
-        """Yield the items from ``start`` up to ``stop``; some lack values if none are wanted."""
+        """Yield the items with ``start <= key < stop``.
+
+        If ``with_values`` is false, the values may be empty and must be ignored.
+        """
         reading = self.database.reading
         cached = self.cache.records.get
         stored = partial(iterate_state, reading, with_values=with_values, cached=cached)
-        with self.database.gate, self.health:  # an installation clears the pending changes
+        # Installing a snapshot would clear the pending changes.
+        with self.database.gate, self.health:
             return self._pending.overlay().iterate(stored, start, stop)
 
     @property
     def snapshot_meta(self) -> SnapshotMeta:
-        """The index, the term and the membership of the present state."""
+        """The applied index, its term and the membership of the current state."""
         return SnapshotMeta(self.applied_index, self.applied_term, self.conf_state)
 
     # -- writing ---------------------------------------------------------------------------------
 
     def begin(self) -> StateTransaction:
-        """Begin a transaction.  Only one can be open, as they are not isolated from each other."""
+        """Begin a transaction.  Only one may be open at a time, because there is no isolation."""
         self.health.check()
         return StateTransaction(self, self.cache.records, self._installations)
 
     def apply(self, transaction: StateTransaction, index: int, term: int) -> None:
-        """Add the changes of a transaction; only :meth:`StateTransaction.commit` calls this."""
+        """Add a transaction's changes to the state.  Called by :meth:`StateTransaction.commit`."""
         if transaction.installations != self._installations:
             raise RuntimeError("a snapshot was installed since the transaction began")
         if index < self.applied_index:
@@ -213,8 +219,10 @@ class StateStore:
             self.member_addresses = transaction.addresses
         if transaction.cluster_version is not None:
             self.cluster_version = transaction.cluster_version
-        # The thread that writes is too slow, so this one helps.  It would take too long with large
-        # changes or with deletions, which are written here only if the caller has not waited.
+        # If another batch is due while the disk thread is still writing, that thread is falling
+        # behind, so write from this thread too.  Large changes and deletions would block this
+        # thread for too long.  They are written here only as a last resort, if the caller has
+        # committed in spite of ``is_behind``.
         if pending.current.size >= self.gather_bytes and pending.has_job:
             is_quick = pending.size < LARGE * self.gather_bytes and not pending.has_deletions()
             if is_quick or was_behind:
@@ -222,9 +230,9 @@ class StateStore:
 
     @property
     def is_behind(self) -> bool:
-        """Whether so much is pending that the next commit should wait for :meth:`write`.
+        """Whether so many changes are pending that commits should wait for :meth:`write`.
 
-        Small commits can continue while a thread writes one large commit.
+        One large commit that a thread is already writing does not hold up small commits.
         """
         pending = self._pending
         unit = self.gather_bytes
@@ -232,12 +240,12 @@ class StateStore:
 
     @property
     def has_room(self) -> bool:
-        """Whether a large commit would not make the store fall behind; see :attr:`is_behind`."""
+        """Whether a large commit could be added without triggering :attr:`is_behind`."""
         return self._pending.size < ROOM * self.gather_bytes
 
     @property
     def wants_write(self) -> bool:
-        """Whether there are so many pending changes that :meth:`write` should be called."""
+        """Whether enough changes have accumulated that the owner should call :meth:`write`."""
         return self._pending.size >= self.gather_bytes and not self._pending.has_job
 
     def write(self) -> Job:
@@ -248,7 +256,7 @@ class StateStore:
         return Job(partial(self._writer.write, generations), self._forget_written)
 
     def _seal(self) -> list[Generation]:
-        """End the present generation, and return all that LevelDB may lack."""
+        """Close the current generation of changes, and return all that may still be unwritten."""
         self.health.check()
         if not self._pending.current.is_empty:
             members = self.conf_state, self.member_addresses
@@ -258,17 +266,19 @@ class StateStore:
         return list(self._pending.writing)
 
     def write_all(self) -> None:
-        """Write all pending changes to LevelDB now.  Raises :exc:`StoreFailed`."""
+        """Write all pending changes to LevelDB in the calling thread.  Raises
+        :exc:`StoreFailed`.
+        """
         if self._pending.writing or not self._pending.current.is_empty:
             job = self.write()
             job.write()
             job.done()
 
     def delete_range(self, start: bytes, end: bytes) -> Job:
-        """Return the job that deletes keys that were appended, from ``start`` up to ``end``.
+        """Return a job that deletes the append-only keys with ``start <= key < end``.
 
-        Pending changes are written first.  As LevelDB flushes its batches in order, no crash leaves
-        the deletions without the commit that has allowed them.
+        The job first writes the pending changes.  LevelDB flushes batches in order, so a crash can
+        never keep the deletions but lose the commit that made the keys obsolete.
         """
         written = self.write()
 
@@ -279,7 +289,10 @@ class StateStore:
         return Job(write, written.done)
 
     def merge(self) -> Iterator[Job]:
-        """Yield jobs that release the space of deleted keys; each must end before the next one."""
+        """Yield jobs that compact LevelDB range by range, to reclaim the space of deleted keys.
+
+        Each job must finish before the next one is taken.
+        """
         start = DATA
 
         def write() -> None:
@@ -290,21 +303,22 @@ class StateStore:
             yield Job(write)
 
     def free_files(self) -> Job:
-        """Return the job that frees the space of the files that LevelDB's merges have replaced."""
+        """Return a job that frees the disk space of files that LevelDB's compactions deleted."""
         return Job(self._writer.free_files)
 
     def _forget_written(self) -> None:
-        with self.database.gate:  # an installation clears the pending changes in another thread
+        # A disk thread may be installing a snapshot, which clears the pending changes.
+        with self.database.gate:
             self._pending.forget_written()
 
     # -- durability ----------------------------------------------------------------------------
 
     def sync(self, boundary: int = 0, stored: int | None = None) -> Job:
-        """Return the job that makes the present state durable, and compacts the log.
+        """Return a job that makes the current state durable and compacts the log.
 
-        See :meth:`LogStore.flush` for the arguments.  The job may wait for a compaction of LevelDB,
-        so it belongs in a disk thread that the log does not use.  Only one of these jobs may be
-        under way.  Raises :exc:`StoreFailed`.
+        See :meth:`LogStore.flush` for the arguments.  The job can block on a LevelDB compaction, so
+        do not run it in the disk thread that writes the log.  Only one such job may be unfinished
+        at a time.  Raises :exc:`StoreFailed`.
         """
         if self._is_syncing:
             raise RuntimeError("the previous job has not ended")
@@ -319,7 +333,7 @@ class StateStore:
         installations = self._installations
 
         def is_current() -> bool:
-            """A job of the state before a snapshot says nothing about the state after it."""
+            """Return False if a snapshot has replaced the state, making this job obsolete."""
             return installations == self._installations
 
         def write() -> None:
@@ -342,9 +356,9 @@ class StateStore:
     # -- views and snapshots ---------------------------------------------------------------------
 
     def snapshot_reader(self, skipped: tuple[bytes, bytes] = (b"", b"")) -> SnapshotReader:
-        """Return a reader of the present state, which must be closed after use.
+        """Return a reader for a snapshot of the current state.  The caller must close it.
 
-        The snapshot leaves out the keys from the first one of ``skipped`` up to the second.
+        The snapshot omits the keys with ``skipped[0] <= key < skipped[1]``.
         """
         keys = DATA + skipped[0], DATA + skipped[1]
         reader = SnapshotReader(self.database, self._writer_for_view(), self.snapshot_meta, keys)
@@ -352,21 +366,21 @@ class StateStore:
         return reader
 
     def view(self) -> StateView:
-        """Return a view of the present state, which must be closed after use.
+        """Return a read-only view of the state as it is now.  The caller must close it.
 
-        Pending changes are written by the thread that reads the view first.
+        This does not block: the view's first read writes the pending changes to LevelDB.
         """
         view = StateView(self.database, self._writer_for_view())
         self._hold(view)
         return view
 
     def _writer_for_view(self) -> Callable[[], None]:
-        """Return a function that writes the changes that are pending now, in any thread."""
+        """Return a function, safe in any thread, that writes the changes pending at this moment."""
         self._forget_written()
         return partial(self._writer.write, self._seal())
 
     def _hold(self, view: StateView) -> None:
-        """Let ``view`` keep the content of LevelDB as soon as that has all sealed generations."""
+        """Have ``view`` take its LevelDB snapshot as soon as all sealed generations are written."""
         with self.database.gate, self.health:
             writing = self._pending.writing
             if writing and not writing[-1].written:
@@ -375,14 +389,14 @@ class StateStore:
                 view.hold()
 
     def snapshot_writer(self) -> SnapshotWriter:
-        """Return the writer of a received snapshot, which replaces an unfinished one."""
+        """Return a writer for an incoming snapshot.  It overwrites any partly received snapshot."""
         return SnapshotWriter(self._directory, self.health)
 
     def install(self, writer: SnapshotWriter, identity: Identity) -> Job:
-        """Return the job that replaces the state by a finished snapshot, and begins an empty log.
+        """Return a job that replaces the state with a received snapshot and empties the log.
 
-        No write of the log may be under way.  Raises :exc:`StoreFailed`, and :exc:`ValueError` if
-        the snapshot is unfinished or older than the state.
+        No log write may be in flight.  Raises :exc:`ValueError` if the snapshot is unfinished or
+        older than the state, or :exc:`StoreFailed`.
         """
         self.health.check()
         if not writer.finished or writer.place[0] < self.applied_index:
@@ -396,7 +410,9 @@ class StateStore:
         return Job(write, lambda: self.log.restart(checkpoint))
 
     def _install(self) -> None:
-        """Swap the directories in a disk thread; reads wait for some 20 ms."""
+        """Swap in the new database.  This runs in a disk thread and blocks reads for
+        about 20 ms.
+        """
         self.health.check()
         with self._writer.closed(), self.health:
             self._installations += 1
@@ -409,15 +425,16 @@ class StateStore:
     # -- closing ---------------------------------------------------------------------------------
 
     def flush_before_close(self) -> None:
-        """Flush the present state, so that the next start has fewer entries to apply again."""
-        # If an installation was interrupted, the log still belongs to the replaced state.
+        """Flush the state, so that the next start has fewer log entries to reapply."""
+        # If a snapshot installation was interrupted, the log in memory still belongs to the old
+        # state, and must not be flushed into the new database.
         is_complete = self.log.first_index() > self.installed[0]
         if self.health.failure is None and is_complete and not self._is_syncing:
-            with contextlib.suppress(StoreFailed):  # the log has everything
+            with contextlib.suppress(StoreFailed):  # safe: the next start replays the log
                 self.sync().write()
 
     def close(self) -> None:
-        """Flush the present state, and close the database, which no thread may use any more."""
+        """Flush the state and close the database.  No thread may use the store afterwards."""
         self.flush_before_close()
         with self._writer.closed():
-            self.database.values.files = ()  # closes them, unless a view still needs them
+            self.database.values.files = ()  # each file closes once no view refers to it

@@ -1,4 +1,4 @@
-"""A cache of the records of the state that were read or written recently."""
+"""A cache of the state's recently read or written records."""
 
 from __future__ import annotations
 
@@ -9,45 +9,46 @@ from attrs import define, field
 
 CACHE_BYTES = 128 << 20
 RECORDS_MAX = 170_000
-"""The limit for the number of records.  Rebuilding a larger dictionary would block the reactor."""
+"""The maximum number of cached records.  Resizing a larger dict would block the reactor."""
 ABSENT_MAX = 2048
-"""The limit for keys that do not exist.  Otherwise, the keys of old locks would fill the cache."""
+"""The maximum number of keys cached as nonexistent.  Without this limit, the keys of old locks
+would fill the cache."""
 RECORD_OVERHEAD = 128
-"""The estimated memory of a record in addition to its key and value, in bytes."""
+"""The estimated memory overhead per record in bytes, on top of its key and value."""
 
 
 @define(eq=False)
 class RecordCache:
-    """A cache that evicts records in the order in which they were added.
+    """A record cache with first-in, first-out eviction.
 
-    Each put needs the old record.  Reading it from LevelDB takes longer than the rest of the put,
-    and frequent reads make LevelDB merge its tables more often.
+    Every put has to read the key's old record.  Reading it from LevelDB takes longer than the rest
+    of the put, and frequent reads also make LevelDB compact its tables more often.
     """
 
     limit: int = CACHE_BYTES
     records: dict[bytes, bytes | None] = field(factory=dict, init=False)
-    """The present values; None for keys that do not exist."""
+    """The current value of each cached key, or None if the key is known not to exist."""
     _absent: list[bytes] = field(factory=list, init=False)
-    """The keys that were added with None."""
+    """The keys that were cached as nonexistent.  Some may have been given a value since."""
     _size: int = field(default=0, init=False)
 
     def update(self, writes: Mapping[bytes, bytes | None]) -> None:
-        """Add records that were committed or read.
+        """Cache records that were just committed or read.  None marks a nonexistent key.
 
-        This runs for every put, so the loops over the records are left to built-in functions.
+        This runs for every put, so it uses built-in functions instead of Python loops where it can.
         """
-        if not all(writes.values()):  # faster than a search for None
+        if not all(writes.values()):  # a quick test for None (or empty) values
             absent = [key for key, value in writes.items() if value is None]
             if len(absent) <= ABSENT_MAX:
                 self._absent += absent
-            else:  # they would be evicted at once
+            else:  # too many to cache: they would be evicted immediately
                 self._evict([key for key in absent if key in self.records])
                 writes = {key: value for key, value in writes.items() if value is not None}
         self._store(writes)
         self._keep_limits()
 
     def add(self, key: bytes, value: bytes | None) -> None:
-        """Add one record that was read, and that the cache lacks; faster than :meth:`update`."""
+        """Cache one record after a miss.  Faster than :meth:`update`, but ``key`` must be new."""
         self.records[key] = value
         self._size += len(key) + len(value or b"") + RECORD_OVERHEAD
         if value is None:
@@ -62,20 +63,26 @@ class RecordCache:
 
     def _store(self, writes: Mapping[bytes, bytes | None]) -> None:
         """Store records, and keep ``_size`` equal to the size of all records."""
-        self._size -= size_of((), map(self.records.get, writes))  # the replaced values
+        # Subtract the values being replaced.
+        self._size -= size_of((), map(self.records.get, writes))
         count_before = len(self.records)
         self.records.update(writes)
-        # A dictionary has its new keys at the end.  The other keys are in the size already.
+        # A dict keeps insertion order, so the new keys are at the end.  Keys that were already
+        # cached are already counted in ``_size``.
         new_keys = list(islice(reversed(self.records), len(self.records) - count_before))
         self._size += size_of(new_keys, writes.values())
 
     def _evict_absent(self) -> None:
-        """Evict the keys that did not exist, unless they have got a value since."""
+        """Evict the keys cached as nonexistent, except those that have a value by now."""
         self._evict({key for key in self._absent if self.records.get(key, b"") is None})
         self._absent.clear()
 
     def _evict_oldest(self) -> None:
-        """Evict many records at once: finding a dictionary's first key is slow after deletions."""
+        """Evict the oldest 1/64 of the records.
+
+        Evicting one at a time would be slow, because finding a dict's first key has to skip the
+        slots of all keys deleted before it.
+        """
         count = len(self.records) // 64 + 1
         self._evict(list(islice(self.records, count)))
 
@@ -89,6 +96,6 @@ class RecordCache:
 
 
 def size_of(keys: Collection[bytes], values: Iterable[Sized | None]) -> int:
-    """Return the estimated memory of records in bytes."""
+    """Return the estimated memory usage in bytes of records with these keys and values."""
     lengths = sum(map(len, keys)) + sum(map(len, filter(None, values)))
     return lengths + len(keys) * RECORD_OVERHEAD

@@ -1,4 +1,4 @@
-"""The writes of the state to LevelDB and the value log, and the order in which they are synced."""
+"""Writes the state to LevelDB and the value log, and syncs the two in a crash-safe order."""
 
 from __future__ import annotations
 
@@ -22,22 +22,23 @@ from uring.raft_node.store.value_log import open_values
 
 @define(eq=False)
 class DatabaseWriter:
-    """Changes a database for any thread.  All methods raise :exc:`StoreFailed`.
+    """Performs all writes to a database.  Thread-safe; methods can raise :exc:`StoreFailed`.
 
-    Locks are taken in this order: ``_flushing``, ``_writing``, then the gates of the database.
+    To avoid deadlocks, locks are always taken in this order: ``_flushing``, ``_writing``, then the
+    database's ``view_gate`` and ``gate``.
     """
 
     _database: Database
     _held: HeldFiles
     _deleted: bytes = field(default=b"", init=False)
-    """The key up to which :meth:`delete` has deleted all appended keys."""
+    """All append-only keys before this key have been deleted by :meth:`delete`."""
     _flushing: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held during a long job, such as a flush, so that LevelDB is not closed meanwhile."""
+    """Held during long jobs such as a flush, so that LevelDB is not closed under them."""
     _writing: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held during the write of one batch, which can also happen during a flush."""
+    """Held while one batch is written.  Batches can be written while a flush is running."""
 
     def write(self, generations: Iterable[Generation]) -> None:
-        """Write those of ``generations`` that no other thread has written, unsynced."""
+        """Write ``generations`` without syncing, skipping any that another thread has written."""
         for generation in generations:
             with self._writing:
                 if not generation.written:
@@ -56,14 +57,14 @@ class DatabaseWriter:
                 generation.on_written.pop()()
 
     def delete(self, start: bytes, end: bytes, batch_keys: int) -> None:
-        """Delete the appended keys from ``start`` up to ``end``, in batches of ``batch_keys``."""
+        """Delete the append-only keys with ``start <= key < end``, ``batch_keys`` at a time."""
         with self._flushing, self._database.health:
             while self._delete_batch(start, end, batch_keys):
                 pass
             self._deleted = end
 
     def _delete_batch(self, start: bytes, end: bytes, count: int) -> bool:
-        """Delete the first keys of a range, and tell whether there were any."""
+        """Delete the first ``count`` keys of a range, and return whether there were any."""
         database = self._database
         with self._writing:
             with open_cursor(database.db) as cursor:
@@ -75,7 +76,7 @@ class DatabaseWriter:
         return bool(keys)
 
     def merge(self, start: bytes) -> bytes:
-        """Release the space of deleted keys in one part of the state, and return its end."""
+        """Compact a limited key range beginning at ``start``, and return where the range ends."""
         with self._flushing, self._database.health:
             stop = end_of_part(self._database.db, start, DATA_END)
             self._flush(lambda db: db.compact_range(start=start, stop=stop))
@@ -84,32 +85,36 @@ class DatabaseWriter:
     def flush(
         self, write: Callable[[LevelDB], None], only_if: Callable[[], bool] = lambda: True
     ) -> None:
-        """Call ``write``, and make everything durable that was written until then.
+        """Call ``write``, then make everything written so far durable.
 
-        ``only_if`` is asked first, when no snapshot can replace the database any more.
+        Do nothing if ``only_if()`` is false.  It is called under the lock that keeps a snapshot
+        from replacing the database, so its result stays valid during the flush.
         """
         with self._flushing, self._database.health:
             if only_if():
                 self._flush(write)
 
     def _flush(self, write: Callable[[LevelDB], None]) -> None:
-        """Flush LevelDB, which must never make a pointer durable before its value."""
+        """Call ``write`` and flush LevelDB, never making a pointer durable before its value."""
         db = self._database.db
         values = self._database.values
-        # Most values are synced first, so that the next sync is short.  While it runs, new values
-        # are stored in LevelDB itself, where they cost more.
+        # Sync the bulk of the values now, to keep the sync in _prepare_values() short.  During that
+        # second sync, new values are stored inline in LevelDB, which is more expensive.
         values.sync()
         self._held.update()
 
-        # LevelDB may begin a flush by itself during this write.
+        # The write below can fill the memtable and make LevelDB flush on its own, so the values
+        # must be synced first.
         self._prepare_values()
         write(db)
 
-        # If it has done so, later values went to the value log again, and are not synced.
+        # If LevelDB did flush, other threads have gone back to appending unsynced values to the
+        # value log.  Sync again before the explicit flush.
         self._prepare_values()
         flush(db)
 
-        # The deletions of old keys are durable now, so nothing can need their files any more.
+        # The flush has made the deletions of old keys durable.  Even after a crash nothing can
+        # point into their value files, so those can be removed.
         with self._writing, self._database.gate:
             removed = values.end_flush(self._deleted)
         for file in removed:
@@ -122,14 +127,14 @@ class DatabaseWriter:
             self._held.update()
 
     def _prepare_values(self) -> None:
-        """Sync the value log, and add no unsynced values to it until LevelDB has begun a flush."""
+        """Sync the value log, and keep it synced until LevelDB has started its next flush."""
         with self._writing:
             self._database.values.begin_flush()
         self._database.values.sync()
 
     @contextmanager
     def closed(self) -> Iterator[None]:
-        """Close LevelDB when no other thread uses it, and keep them waiting during the block."""
+        """Wait for other threads, close LevelDB, and lock them out during the ``with`` block."""
         database = self._database
         database.wait_for_seek()
         with self._flushing:
@@ -139,7 +144,7 @@ class DatabaseWriter:
                 yield
 
     def reopen(self, path: Path) -> None:
-        """Continue with the database at ``path``; only in a block of :meth:`closed`."""
+        """Switch to the database at ``path``.  Call this only inside a :meth:`closed` block."""
         database = self._database
         database.db = open_database(path)
         database.gaps = Gaps()

@@ -1,12 +1,12 @@
-"""Ranges without keys, in which LevelDB still has deleted keys or old values.
+"""Tracks *gaps*: key ranges that hold only LevelDB's tombstones and overwritten values.
 
-LevelDB keeps these entries until it merges their tables, and an iterator skips them one by one, up
-to the next key that exists, even if that key is far beyond the range that is read.  After a million
-deletions, this takes some 0.3 s each time.  So the longest gaps are remembered, and an iterator
-seeks to their ends.
+LevelDB keeps such dead entries until it compacts their tables.  An iterator skips them one by one
+until it reaches a live key, even if that key is far beyond the range being read.  After a million
+deletions, that takes about 0.3 s on every scan.  This module remembers the longest gaps, so that an
+iterator can seek past them instead.
 
-An iterator that begins before a gap must not run into it.  A gap therefore begins directly after an
-existing key, and grows when that key is deleted.
+An iterator has to know that a gap comes next before it steps into it.  A gap therefore starts
+immediately after a live key, and is extended backward when that key is deleted.
 """
 
 from __future__ import annotations
@@ -22,30 +22,31 @@ from attrs import define
 from uring.raft_node.store.leveldb import END, Cursor, key_at, step_back
 
 GAPS_MAX = 128
-"""The limit for the number of gaps, because each write checks all of them."""
+"""The maximum number of gaps to remember.  It is small because every write checks all gaps."""
 GAP_KEYS = 64
-"""The number of adjacent deletions in one write from which they are remembered as a gap."""
+"""The minimum number of adjacent deletions in one write that are remembered as a gap."""
 SLOW_SECONDS = 0.0002
-"""The duration of one step of an iterator from which it has probably crossed a gap."""
+"""An iterator step that takes longer than this has probably crossed a gap."""
 ENTRY_SECONDS = 0.2e-6
-"""The time in which LevelDB skips one entry."""
+"""The estimated time that LevelDB needs to skip one dead entry."""
 BYTE_SECONDS = 5e-9
-"""The time in which LevelDB reads and checks one byte of a value, at the most."""
+"""An upper bound on the time that LevelDB needs to read and checksum one byte of a value."""
 BACKWARD_COST = 16
-"""How much slower an iterator skips entries backward than forward."""
+"""How many times slower an iterator skips dead entries backward than forward."""
 
 
 class Gap(NamedTuple):
-    """No key exists from ``start`` up to, but not including, ``stop``."""
+    """A range ``start <= key < stop`` that contains no live key."""
 
     start: bytes
     stop: bytes
     entries: float
-    """The estimated number of entries in this range; each slow crossing counts them again."""
+    """The estimated number of dead entries in the gap.  Every slow crossing adds them again, so
+    frequently crossed gaps rank higher."""
 
     @property
     def previous(self) -> bytes | None:
-        """The key directly before the gap, if there can be one."""
+        """The key immediately before the gap, or None if ``start`` has no direct predecessor."""
         return self.start[:-1] if self.start.endswith(b"\x00") else None
 
 
@@ -56,20 +57,23 @@ _ENTRIES = attrgetter("entries")
 
 @define(eq=False)
 class Gaps:
-    """The known gaps of a database between two writes.
+    """The known gaps in a database.  An instance is valid until the next write to the database.
 
-    Several threads may read and add gaps.  If two add one at the same time, one can be lost, and is
-    found again later.
+    Several threads may read and add gaps without locking.  If two add a gap at the same time, one
+    gap can be lost, which is harmless because a later scan finds it again.
     """
 
     _gaps: tuple[Gap, ...] = ()
-    """In ascending order; they do not touch each other."""
+    """The gaps in ascending order.  They never overlap or touch."""
 
     def copy(self) -> Gaps:
         return Gaps(self._gaps)
 
     def walk(self, cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
-        """Move ``cursor`` to each key from ``start`` up to ``stop``, and yield the key."""
+        """Move ``cursor`` through the keys with ``start <= key < stop``, yielding each key.
+
+        Known gaps are skipped with a seek, and unusually slow steps are recorded as new gaps.
+        """
         while True:
             gap = self._from(start)
             if gap.start <= start:
@@ -87,7 +91,7 @@ class Gaps:
                 previous = key
                 began = perf_counter()
                 cursor.next()
-                key = cursor.key() if cursor.valid() else END  # key_at, without the call
+                key = cursor.key() if cursor.valid() else END  # key_at(), inlined for speed
                 if perf_counter() - began > SLOW_SECONDS:
                     self._add_if_slow(cursor, previous + b"\x00", began, used)
                     used = thread_time()
@@ -99,7 +103,7 @@ class Gaps:
             start = gap.stop
 
     def _seek(self, cursor: Cursor, start: bytes, used: float) -> bytes:
-        """Move ``cursor`` to the first key from ``start`` on, and return that key."""
+        """Move ``cursor`` to the first key at or after ``start``, and return that key."""
         began = perf_counter()
         cursor.seek(start)
         key = key_at(cursor)
@@ -107,39 +111,42 @@ class Gaps:
             known = self._from(start)
             entries = (perf_counter() - began) / ENTRY_SECONDS
             if known.stop <= key and known.entries > BACKWARD_COST * entries:
-                # Many seeks have begun before the known part of this gap, and have crossed it.
+                # Seeks keep landing before the known part of this gap.  They have cost enough to
+                # justify one slow backward step, which finds the gap's real start.
                 start = step_back(cursor) + b"\x00"
                 cursor.seek(key)
             self._add_if_slow(cursor, start, began, used)
         return key
 
     def _add_if_slow(self, cursor: Cursor, start: bytes, began: float, used: float) -> None:
-        """Add a gap up to ``cursor``, unless other threads or a large value have taken the time.
+        """Record a gap from ``start`` to the cursor if skipping dead entries made the move slow.
 
-        ``began`` is a value of ``perf_counter``, and ``used`` an earlier one of ``thread_time``,
-        which is too slow to be called at each step.
+        Time spent in other threads or on reading a large value does not count.  ``began`` is the
+        ``perf_counter()`` before the move.  ``used`` is an earlier ``thread_time()``, which is too
+        expensive to call at every step.
         """
         seconds = min(perf_counter() - began, thread_time() - used)
         if seconds > SLOW_SECONDS and cursor.valid():
-            # With a gap before each large value, iterators would seek at each key.
+            # Discount the time for reading the value.  Otherwise every large value would get a gap
+            # before it, and iterators would seek at every such key.
             seconds -= len(cursor.value()) * BYTE_SECONDS
         if seconds > SLOW_SECONDS:
             self._add(Gap(start, key_at(cursor), seconds / ENTRY_SECONDS))
 
     def _from(self, key: bytes) -> Gap:
-        """Return the first gap that ends after ``key``, or one beyond all keys."""
+        """Return the first gap that ends after ``key``, or a sentinel gap beyond all keys."""
         gaps = self._gaps
         place = bisect_right(gaps, key, key=_STOP)
         return gaps[place] if place < len(gaps) else Gap(END + END, END + END, 0)
 
     def _touching(self, key: bytes) -> Gap | None:
-        """Return the gap that contains ``key``, or ends at it."""
+        """Return the gap that contains ``key`` or ends exactly at it, or None."""
         gaps = self._gaps
         place = bisect_left(gaps, key, key=_STOP)
         return gaps[place] if place < len(gaps) and gaps[place].start <= key else None
 
     def _add(self, gap: Gap) -> None:
-        """Add a gap, and join it with those that it touches."""
+        """Add ``gap``, merging it with any gaps that it overlaps or touches."""
         gaps = list(self._gaps)
         low = bisect_left(gaps, gap.start, key=_STOP)
         high = bisect_right(gaps, gap.stop, key=_START)
@@ -157,7 +164,10 @@ class Gaps:
     # -- writes ----------------------------------------------------------------------------------
 
     def delete(self, cursor: Cursor, keys: Sequence[bytes]) -> None:
-        """Note that the ascending ``keys`` will be deleted; ``cursor`` still finds them."""
+        """Update the gaps for a deletion of the sorted ``keys``.
+
+        Call this before the deletion is written, while ``cursor`` can still see the keys.
+        """
         deleted = set(keys)
         edges = [key for gap in self._gaps for key in (gap.previous, gap.stop) if key in deleted]
         stop = b""
@@ -171,7 +181,7 @@ class Gaps:
                 self._add(Gap(start, stop, count))
 
     def _start_before(self, cursor: Cursor, key: bytes, deleted: Container[bytes]) -> bytes:
-        """Return the start of the gap that will contain the deleted ``key``."""
+        """Return where the gap around ``key`` will start once the ``deleted`` keys are gone."""
         is_at_key = False
         while True:
             if (gap := self._touching(key)) is not None:
@@ -188,9 +198,10 @@ class Gaps:
                 return key + b"\x00"
 
     def put(self, keys: Sequence[bytes]) -> None:
-        """Note that the ascending ``keys`` will be stored.
+        """Update the gaps for a write of the sorted ``keys``.
 
-        Of a gap that gets keys, only the parts before the first and after the last one are kept.
+        If keys are written inside a gap, only the parts before the first of them and after the last
+        of them remain gaps.
         """
         parts = []
         for gap in self._gaps:

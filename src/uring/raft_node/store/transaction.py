@@ -1,4 +1,4 @@
-"""A transaction on the state, which is written together with the applied index or not at all."""
+"""Transactions on the state.  Their changes are stored atomically with the applied index."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from uring.raft_node.store.overlay import Item, Overlay
 from uring.raft_node.store.value_log import Value
 
 FEW_WRITES = 32
-"""So many writes are compared with the range of an iteration faster than an overlay is made."""
+"""Up to this many writes, checking each against an iteration's range is faster than building an
+overlay."""
 
 
 class Store(Protocol):
@@ -28,21 +29,21 @@ class Store(Protocol):
 
 @define(eq=False)
 class StateTransaction:
-    """The changes of a transaction.  Only its own reads see them before :meth:`commit`."""
+    """A set of changes that only the transaction's own reads can see until :meth:`commit`."""
 
     _store: Store
     _cached: Mapping[bytes, bytes | None]
-    """Records that the store has in memory."""
+    """The store's record cache, which is read directly to save a call."""
     installations: int
     """The number of snapshots that the store had installed when this transaction began."""
     writes: dict[bytes, bytes | None] = field(factory=dict, init=False)
     appended: dict[bytes, Value] = field(factory=dict, init=False)
-    # The new membership, addresses of the members, and cluster version; None for no change.
+    # The new membership, member addresses and cluster version.  None means unchanged.
     conf_state: ConfState | None = field(default=None, init=False)
     addresses: dict[int, str] | None = field(default=None, init=False)
     cluster_version: int | None = field(default=None, init=False)
     _overlay: Overlay | None = field(default=None, init=False)
-    """The writes in the order of their keys; None until an iteration needs them."""
+    """A sorted index of ``writes``, built when an iteration first needs it."""
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
@@ -52,12 +53,13 @@ class StateTransaction:
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """See :meth:`uring.raft_node.store.state.StateStore.get_all`."""
-        # Queries use transactions, too, but write nothing.  A log entry has written its session
-        # before it reads the old values of its puts.
+        # Guess whether the keys are about to be written.  Read-only queries use transactions too,
+        # but never write.  A log entry that is being applied has already written its session record
+        # by the time it reads the old values for its puts.
         is_update = bool(self.writes)
         found = self._store.get_all(keys, for_update=is_update)
         for key in found.keys() & self.writes.keys():
-            found[key] = self.writes[key]  # the own writes take precedence
+            found[key] = self.writes[key]  # this transaction's writes take precedence
         return found
 
     def put(self, key: bytes, value: bytes) -> None:
@@ -73,10 +75,11 @@ class StateTransaction:
             self._overlay.unsorted.update(values)
 
     def append(self, key: bytes, value: Value) -> None:
-        """Store ``value`` under a new key, which only iterators, views and snapshots will read.
+        """Store ``value`` under a new append-only key.
 
-        The key begins with ``c``, and is greater than all earlier ones.  The value does not begin
-        with the byte 255 (see :mod:`uring.raft_node.store.value_log`).
+        The key can be read by iterators, views and snapshots, but not by :meth:`get`.  It must
+        start with ``c`` and sort after all earlier append-only keys.  The value must not start with
+        the byte 255, which marks a pointer (see :mod:`uring.raft_node.store.value_log`).
         """
         self.appended[key] = value
 
@@ -94,7 +97,7 @@ class StateTransaction:
         return self._iterate(*range_of(prefix, start, stop), with_values=True)
 
     def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
-        """Yield the keys of :meth:`iterate`, without reading their values."""
+        """Like :meth:`iterate`, but yield only the keys and do not read the values."""
         return (key for key, _ in self._iterate(*range_of(prefix, start, stop), with_values=False))
 
     def _iterate(self, start: bytes, stop: bytes, with_values: bool) -> Iterator[Item]:
@@ -107,9 +110,9 @@ class StateTransaction:
         return self._overlay.iterate(stored, start, stop)
 
     def commit(self, applied_index: int, applied_term: int) -> None:
-        """Add the changes to the state; they result from the log up to ``applied_index``.
+        """Commit the changes as the result of applying the log up to ``applied_index``.
 
-        Raises :exc:`StoreFailed`, :exc:`ValueError` if the index is lower than before, and
-        :exc:`RuntimeError` if a snapshot was installed since the transaction began.
+        Raises :exc:`ValueError` if the applied index would decrease, :exc:`RuntimeError` if a
+        snapshot was installed since the transaction began, or :exc:`StoreFailed`.
         """
         self._store.apply(self, applied_index, applied_term)

@@ -1,11 +1,13 @@
-"""The value log: files for the values of keys that are only appended.
+"""The value log: separate files for the values of append-only keys.
 
-LevelDB writes a value again each time that it merges tables.  So appended values are written once,
-to files below ``db/``, and LevelDB has only pointers to them.  The name of a file is its first key.
+LevelDB rewrites a value every time it compacts the table that holds it.  To avoid that cost, the
+values of append-only keys are written once, to files in ``db/``, and LevelDB stores only pointers
+to them.  Each file is named after its first key.
 
-After a power cut, LevelDB must not have a pointer to a missing value.  So the files are synced
-before each flush of LevelDB.  While a flush begins, new values are stored in LevelDB itself,
-or synced at once if they are large.
+The invariant is that a pointer never becomes durable before its value, or a power cut would leave
+it dangling.  The files are therefore synced before each LevelDB flush.  A value that is written
+between that sync and the start of the flush could still be included in the flush, so it is stored
+inline in LevelDB or, if it is large, synced immediately.
 """
 
 from __future__ import annotations
@@ -33,28 +35,34 @@ from uring.raft_node.store.records import APPENDED, APPENDED_END
 from uring.raft_node.store.state_cache import RECORD_OVERHEAD
 
 FILE_BYTES = 16 << 20
-"""After a flush, a new file is begun if the last one has at least this size."""
+"""The size at which the value log starts a new file, after the next flush."""
 SMALL_FILE_BYTES, SMALL_FILES = 1 << 20, 8
-"""A short log has smaller files, from this size on, and about so many.  Space is released only in
-whole files, so a single one would let the log grow to several times its needed size."""
+"""A short value log is split into about SMALL_FILES files of at least SMALL_FILE_BYTES each.  Space
+is reclaimed only by deleting whole files, so with one large file the log could grow to several
+times the size that it needs."""
 UNFLUSHED_BYTES = WRITE_BUFFER // 2
-"""The size of the changes since the last flush above which LevelDB should be flushed."""
+"""LevelDB should be flushed once this many bytes were written to it since the last flush."""
 INLINE_BYTES = 4 << 20
-"""The limit for the values of one batch that are stored in LevelDB.  It would keep several copies
-of them in memory, and read a whole value again with each small key in the same block."""
+"""The most bytes of values per batch that are stored inline in LevelDB.  Large values are costly
+there: LevelDB keeps several copies in memory, and rereads a whole value whenever a small key in the
+same block is read."""
 WRITE_BYTES = 1 << 20
-"""Values are joined up to this size.  The disk gets a very large value in such parts, one
-after the other, because the journal's syncs wait for everything that it has been given.  malloc
-would get new pages from the kernel for each part of 2 MiB or more."""
+"""The approximate size of each write to a value file.  Small values are joined up to this size.  A
+very large value goes to the disk one part at a time, because a journal sync has to wait for all
+writes already queued on the disk.  The size is below 2 MiB, from which malloc would request fresh
+pages from the kernel for every part."""
 SUFFIX = ".values"
 MARK = b"\xff"
-"""The first byte of a pointer.  No appended value begins with it."""
+"""The first byte of every pointer.  Values of append-only keys must not start with this byte."""
 _POINTER = struct.Struct(">cQII")
-"""The mark, and the offset, the length and the CRC-32 of a value."""
+"""The layout of a pointer: MARK, then the value's offset, length and CRC-32."""
 
 
 class Pieces(Protocol):
-    """A value that is produced while it is written, in any thread and any number of times."""
+    """A large value that is generated piece by piece while it is being written.
+
+    It must be safe to iterate over it from any thread, and more than once.
+    """
 
     def __len__(self) -> int: ...
     def __iter__(self) -> Iterator[bytes]: ...
@@ -69,25 +77,27 @@ def pieces_of(value: Value) -> Iterator[bytes]:
 
 
 class ValueFile:
-    """A file, which is closed when neither the log nor a view needs it any more."""
+    """One file of the value log.  It stays open until neither the log nor any view refers to it."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.first = bytes.fromhex(path.name.removesuffix(SUFFIX))
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o666)
         self.size = os.fstat(self._descriptor).st_size
-        self.synced = self.size or -1  # -1: neither the name nor the content is synced
+        # The synced size, or -1 if even the file's name is not durable yet.
+        self.synced = self.size or -1
         weakref.finalize(self, os.close, self._descriptor).atexit = False
 
     def append(self, data: bytes) -> None:
         end = self.size + len(data)
         while self.size < end:
             self.size += os.pwrite(self._descriptor, data[self.size - end :], self.size)
-        # This starts the writeback.  A sync of all values at once would delay the journal's syncs.
+        # Start writeback now.  If dirty pages piled up until the next sync, writing them all at
+        # once would delay the journal's syncs.
         os.posix_fadvise(self._descriptor, end - len(data), 0, os.POSIX_FADV_DONTNEED)
 
     def wait_for_disk(self) -> None:
-        """Wait until the content is written.  Only :meth:`sync` also makes the name durable."""
+        """Block until the contents are on disk.  Unlike :meth:`sync`, skip the directory entry."""
         os.fdatasync(self._descriptor)
 
     def sync(self) -> None:
@@ -99,7 +109,7 @@ class ValueFile:
             self.synced = size
 
     def read(self, pointer: bytes) -> bytes:
-        """Return the value that ``pointer`` stands for.  Raises :exc:`StoreDamaged`."""
+        """Read and verify the value that ``pointer`` refers to.  Raises :exc:`StoreDamaged`."""
         _, offset, length, checksum = _POINTER.unpack(pointer)
         value = os.pread(self._descriptor, length, offset)
         if crc32(value) != checksum:
@@ -107,36 +117,44 @@ class ValueFile:
         return value
 
 
-Files = tuple[ValueFile, ...]  # in the order of their keys
+Files = tuple[ValueFile, ...]  # sorted by first key
 
 
 @define(eq=False)
 class ValueLog:
-    """The files of an open database.  Only one thread at a time may change them."""
+    """The value files of an open database.  Only one thread at a time may modify them."""
 
     _path: Path
     files: Files
     _unflushed: int = field(default=0, init=False)
-    """The size of the changes that LevelDB has received since the last flush."""
+    """The number of bytes written to LevelDB since the last flush."""
     _flushing: int = field(default=0, init=False)
-    """The value of ``_unflushed`` when the present flush began."""
+    """The value of ``_unflushed`` when the running flush began."""
     _logs: set[Path] | None = field(default=None, init=False)
-    """LevelDB's logs when the present flush began; None if it does not affect new values."""
+    """LevelDB's write-ahead log files when the running flush began.  None if no flush is running,
+    or if it can no longer include new writes."""
 
     @property
     def wants_flush(self) -> bool:
-        """Whether LevelDB should be flushed, before it does so itself, or a sync takes too long."""
+        """Whether it is time to flush LevelDB.
+
+        Waiting longer would risk that LevelDB flushes on its own, or that syncing the value log
+        takes too long.
+        """
         unsynced = self.files[-1].size - self.files[-1].synced
         return self._unflushed > UNFLUSHED_BYTES or unsynced > 2 * UNFLUSHED_BYTES
 
     def store(self, values: Mapping[bytes, Value], size: int) -> Iterable[tuple[bytes, bytes]]:
-        """Write the values of appended keys; return what LevelDB must store under these keys.
+        """Store values of append-only keys, and return the items to write to LevelDB for them.
 
-        ``size`` is the size of all other changes in the same batch.
+        Each item holds either a pointer or the value itself.  ``size`` is the size in bytes of the
+        other changes in the same batch.
         """
         if self._logs is not None and not self._logs.issuperset(self._path.glob("*.log")):
-            self._logs = None  # the flush does not contain what LevelDB writes to a new log
-        last_resort = UNFLUSHED_BYTES * 3 // 2  # LevelDB flushes by itself later
+            # LevelDB has switched to a new write-ahead log, so later writes are not part of the
+            # running flush.
+            self._logs = None
+        last_resort = UNFLUSHED_BYTES * 3 // 2  # beyond this, LevelDB may soon flush on its own
         may_be_flushed = self._logs is not None or self._unflushed > last_resort
         stored: list[tuple[bytes, bytes]] = []
         if may_be_flushed and (inline := sum(map(len, values.values()))) <= INLINE_BYTES:
@@ -178,15 +196,21 @@ class ValueLog:
 
     def sync(self) -> None:
         """Make all values durable."""
-        self.files[-1].sync()  # the others are synced already
+        self.files[-1].sync()  # a new file is started only after the previous one is synced
 
     def begin_flush(self) -> None:
-        """Store new values in LevelDB until it has begun the flush.  A :meth:`sync` must follow."""
+        """Stop adding unsynced values to the files until LevelDB has started its flush.
+
+        The caller must then call :meth:`sync`, to make the earlier values durable.
+        """
         self._logs = set(self._path.glob("*.log"))
         self._flushing = self._unflushed
 
     def end_flush(self, deleted: bytes) -> Files:
-        """Return the files whose keys are all lower than ``deleted``, which must be removed."""
+        """Finish a flush, and return the files that the caller must remove from disk.
+
+        These are the files whose keys all sort before ``deleted``.
+        """
         self._logs = None
         self._unflushed -= self._flushing
         count = max(0, bisect_right(self.files, deleted, key=lambda file: file.first) - 1)
@@ -198,8 +222,8 @@ class ValueLog:
 def open_values(path: Path, db: Readable) -> ValueLog:
     """Open the value log of a database that was just opened.
 
-    Remove the files that begin after the newest key, because a crash has undone their changes.
-    Raises :exc:`StoreDamaged`, :exc:`OSError`.
+    A file that starts after LevelDB's newest append-only key is removed, because a crash has lost
+    all pointers to it.  Raises :exc:`StoreDamaged` or :exc:`OSError`.
     """
     key, value = _newest(db)
     files = []
@@ -209,16 +233,17 @@ def open_values(path: Path, db: Readable) -> ValueLog:
             name.unlink()
         else:
             files.append(file)
-    if not files:  # the first file begins before all keys
+    if not files:  # name the first file so that it sorts before every key
         files.append(ValueFile(path / f"{APPENDED[1:].hex()}{SUFFIX}"))
-    resolve(tuple(files), key, value)  # to find out whether the newest file is complete
+    resolve(tuple(files), key, value)  # raises if the newest file is truncated
     return ValueLog(path, tuple(files))
 
 
 def _newest(db: Readable) -> tuple[bytes, bytes]:
-    """Return the last appended key and what LevelDB has under it; both are empty if there is none.
+    """Return the last append-only key and its LevelDB value, or empty strings if there is none.
 
-    Checksums are verified, because a damaged key would have files removed that are still needed.
+    The read verifies checksums, because a corrupt key would make the caller delete files that are
+    still needed.
     """
     with open_cursor(db) as cursor:
         cursor.seek(APPENDED_END)
@@ -227,7 +252,7 @@ def _newest(db: Readable) -> tuple[bytes, bytes]:
 
 
 def resolve(files: Files, key: bytes, value: bytes) -> bytes:
-    """Return the value under ``key``; ``value`` is the value itself, or a pointer to it."""
+    """Return ``value`` as read from LevelDB or, if it is a pointer, the value it points to."""
     if not value.startswith(MARK) or not key.startswith(APPENDED):
         return value
     place = bisect_right(files, key[1:], key=lambda file: file.first) - 1

@@ -1,4 +1,4 @@
-"""Views of the replicated state at one moment, for threads."""
+"""Point-in-time views of the replicated state, for reading from other threads."""
 
 from __future__ import annotations
 
@@ -15,25 +15,28 @@ from uring.raft_node.store.records import DATA
 
 @define(eq=False)
 class StateView:
-    """The replicated state at one moment, without later changes, for any thread.
+    """A read-only, point-in-time view of the replicated state, usable from any thread.
 
-    The first read waits until LevelDB has all changes up to that moment.  All reads raise
-    :exc:`StoreFailed`, and :exc:`RuntimeError` after a snapshot has been installed.
+    The first read blocks until all changes up to that point have been written to LevelDB.  Reads
+    can raise :exc:`StoreFailed`, and raise :exc:`RuntimeError` once a Raft snapshot has replaced
+    the state.
     """
 
     _database: Database
     _write_pending: Callable[[], None]
-    """Writes the changes that LevelDB lacks, which leads to a call of :meth:`hold`."""
+    """Writes the changes that were pending when the view was made, triggering :meth:`hold`."""
     _source: Source | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
     _in_use: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held by each read, because LevelDB's snapshot must not be released meanwhile."""
+    """Held during each read, so that :meth:`close` cannot release the LevelDB snapshot."""
 
     def hold(self) -> None:
-        """Keep the present content of LevelDB.  The caller must hold the gate of the database."""
+        """Take the LevelDB snapshot that this view reads.  The caller must hold
+        ``Database.gate``.
+        """
         if not self._is_closed:
             self._source = self._database.snapshot()
-        self._write_pending = lambda: None  # releases the memory of the changes
+        self._write_pending = lambda: None  # drop the reference to the pending changes
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None."""
@@ -47,7 +50,7 @@ class StateView:
         return iterate_state(self._reading, *range_of(prefix, start, stop))
 
     def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
-        """Yield the keys of :meth:`iterate`, without reading their values."""
+        """Like :meth:`iterate`, but yield only the keys and do not read the values."""
         items = iterate_state(self._reading, *range_of(prefix, start, stop), with_values=False)
         return (key for key, _ in items)
 
@@ -61,7 +64,7 @@ class StateView:
             yield self._source
 
     def close(self) -> None:
-        """Let LevelDB delete the old values that only this view needs."""
+        """Release the LevelDB snapshot, so that LevelDB can discard old values kept for it."""
         with self._in_use, self._database.gate:
             source = self._source
             self._source = None
