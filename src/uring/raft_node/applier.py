@@ -1,7 +1,8 @@
-"""Applying committed entries to the state machine, in the order of the log.
+"""Applies committed entries to the state machine, in log order.
 
-A few bytes of the log can delete thousands of keys, so entries are applied in slices that are
-limited by their work.  The reactor serves peers and clients between the slices.
+A log entry of a few bytes can delete thousands of keys, so entries are applied in slices that are
+limited by the work that they cause, counted in steps.  The reactor serves peers and clients between
+slices.
 """
 
 from __future__ import annotations
@@ -25,10 +26,13 @@ from uring.raft_node.raft.types import Entry, EntryKind
 from uring.raft_node.store.transaction import StateTransaction
 
 SLICE_STEPS = 4096
-"""A slice ends with the entry by which its work reaches this number, after some 20 ms."""
+"""The work limit of a slice, in steps (about 20 ms).  The entry that reaches it is completed."""
 HEAVY_STEPS = 2048
-"""After this work in a slice, the leader sends the commit notices that it has delayed.  Otherwise
-the followers would begin a heavy entry when the leader ends it, and clients would wait twice."""
+"""The steps into a slice after which the leader sends its delayed commit notices.
+
+Otherwise the followers would start an expensive entry only after the leader has finished it, and
+their clients would wait twice as long.
+"""
 
 
 class Outcomes(Struct):
@@ -38,18 +42,22 @@ class Outcomes(Struct):
     responses: Sequence[Any]
     """Messages for the Raft core."""
     began: float
-    """When this began, in seconds of the node's clock."""
+    """When the transaction started, in seconds on the node's clock."""
     applied: list[Applied] = []
     conf_changes: list[dict[str, object]] = []
-    """Events for watches of the members."""
+    """The events to publish to clients that watch the membership."""
     is_heavy: bool = False
-    """Whether the last entry has taken this slice far beyond its limit."""
+    """Whether the last entry was so expensive that the slice far exceeded its work limit."""
 
 
 def apply_batch(
     machine: StateMachine, transaction: StateTransaction, entry: Entry, stored_version: int
 ) -> Applied:
-    """Apply the commands in ``entry``.  ``transaction`` may have raised the cluster version."""
+    """Apply the commands in ``entry``.
+
+    If an earlier entry in ``transaction`` has raised the cluster version, the new version takes
+    precedence over ``stored_version``.
+    """
     term = leases.term_of_ends(entry.term, transaction.cluster_version or stored_version)
     return machine.apply(transaction, entry.index, entry.data, term)
 
@@ -62,13 +70,13 @@ class Applier:
 
     @property
     def can_apply(self) -> bool:
-        """Whether entries wait, and the store has written enough of the earlier ones."""
+        """Whether entries are queued, and the store has kept up with writing the earlier ones."""
         return bool(self.waiting) and not self.context.directory.state.is_behind
 
     def drop_outdated(self) -> None:
-        """Drop the queue while the core installs a snapshot, which contains these entries.
+        """Discard the queued entries, because the snapshot being installed already includes them.
 
-        Otherwise an older configuration change would be applied to the members of the snapshot.
+        Otherwise an older configuration change would be applied on top of the snapshot's members.
         """
         waiting, self.waiting = self.waiting, deque()
         for apply in waiting:
@@ -93,7 +101,8 @@ class Applier:
                 outcomes.applied.append(apply_batch(machine, transaction, entry, version))
             steps = machine.work.steps
             if count < len(apply.entries) and steps >= end:
-                # The Raft core learns of all entries together, after the last one.
+                # Requeue the remaining entries with the responses, so that the Raft core is
+                # notified only after the last entry is applied.
                 rest = StorageApply(entries=apply.entries[count:], responses=apply.responses)
                 self.waiting.appendleft(rest)
                 outcomes.entries = apply.entries[:count]
@@ -130,8 +139,9 @@ class Applier:
         was_member = context.id in context.members
         context.members = kept
         if was_member and context.id not in kept and entry.index >= raft.commit:
-            # The leader sends nothing to a removed member, so nothing else ends its leadership
-            # here.  Later committed entries may add this node again.
+            # This node was removed.  The leader sends nothing to a removed member, so it would
+            # never learn of a leader change, and must forget the leader here.  The index check
+            # skips removals that later committed entries may undo.
             raft.forget_leader()
         context.mesh.set_members(context.addresses())
         context.log.info(

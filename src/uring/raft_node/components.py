@@ -1,4 +1,4 @@
-"""Builds the components of a node, and joins them."""
+"""Creates a node's components and wires them together."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from uring.raft_node.store.view import StateView
 
 
 class Components:
-    """Builds the components, and passes the outcomes of applied entries to them."""
+    """Owns a node's components, and notifies them when entries or snapshots are applied."""
 
     def __init__(self, context: Context) -> None:
         settings = context.settings
@@ -110,13 +110,15 @@ class Components:
         self.proposer = Proposer(context, self.proposals, self.serving, self.outgoing)
 
     def _open_view(self) -> StateView | None:
-        """Return a view of the state; None while it is replaced, or once its store has failed."""
+        """Return a view of the state, or None during a snapshot install or after a store
+        failure.
+        """
         if self.context.installing or self.context.directory.failed:
             return None
         return self.context.directory.state.view()
 
     def _load_tokens(self) -> None:
-        """Read the tokens from the state, and check the waiting requests against them."""
+        """Load the access tokens from the state, and recheck the pending requests against them."""
         access = self.context.access
         state = self.context.directory.state
         access.load(state, partial(history.record_before, state))
@@ -124,11 +126,14 @@ class Components:
         self.reads.tokens_changed()
 
     def _tokens_changed(self) -> None:
-        self.renewals.propose_all()  # first, so that they are checked with the queued commands
+        # Queue the renewals as commands first, so that they are rechecked against the new tokens.
+        self.renewals.propose_all()
         self._load_tokens()
 
     def _end_requests(self, problem: Unavailable) -> None:
-        """End all requests, because this node is no longer a member."""
+        """Fail the clients' watches and pending requests, because this node has left the
+        cluster.
+        """
         self.hub.end(problem, local=True)
         self.reads.fail(problem)
         self.renewals.propose_all()
@@ -136,7 +141,7 @@ class Components:
         self.backups.end_all(problem)
 
     def on_applied(self, outcomes: Outcomes) -> None:
-        """Take the outcomes of one transaction of the state."""
+        """Notify the components of the entries that one state transaction has applied."""
         context = self.context
         measures = self.context.measures
         auth_changed = False
@@ -148,12 +153,14 @@ class Components:
                 now = context.clock.seconds()
                 is_current = self.serving.is_current()
                 self.lease_times.applied(now, is_current, applied.leases, applied.events)
-        if self.serving.has_caught_up():  # the entries before that have attempts of the past
+        # Skip entries that are replayed at startup: their timer attempts happened in the past.
+        if self.serving.has_caught_up():
             for applied in outcomes.applied:
                 count_attempts(measures.timers, applied.events)
         if outcomes.conf_changes:
             self.admission.check_connections()
-            self.health.send_soon()  # a removed node may be disconnected before it knows
+            # Health reports tell a removed node of its removal, which it may never see in the log.
+            self.health.send_soon()
         if auth_changed:
             self._tokens_changed()
         for response in outcomes.responses:
@@ -168,7 +175,9 @@ class Components:
         self.compaction.start_if_needed(outcomes.is_heavy)
 
     def on_state_replaced(self) -> None:
-        """Follow a snapshot that has replaced the state, before the log begins after it."""
+        """Update the components after a snapshot has replaced the state, before the log
+        is written.
+        """
         context = self.context
         state = self.context.directory.state
         self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))
@@ -176,7 +185,7 @@ class Components:
         self._tokens_changed()
 
     def on_installed(self) -> None:
-        """Follow a snapshot when the log begins after it."""
+        """Reload the members and the cluster version once a snapshot is fully installed."""
         self.admission.load()
         self.cluster_version.check()
         self.context.mesh.set_members(self.context.addresses())

@@ -1,4 +1,4 @@
-"""The data that all components of a node share.  Decisions belong to the components."""
+"""The data that all of a node's components share.  The logic belongs in the components."""
 
 from __future__ import annotations
 
@@ -33,37 +33,40 @@ class Context:
     background: Thread
     """A thread for long reads, writes and computations."""
     reader: Thread
-    """A thread for lists of keys, and for reading the history of changes."""
+    """A thread for range reads, and for reading the change history."""
     scanner: Thread = field(default=Factory(attrgetter("reader"), takes_self=True))
-    """A thread for queries of very many keys, which would delay those of ``reader``."""
+    """A thread for very large queries, which would otherwise hold up the ``reader`` thread."""
     mesh: Peers
     """The connections to the other members."""
     fail_stop: Callable[[str], None]
     chance: Callable[[], float] = random.random
     facts: Callable[[], dict[str, float]] = dict
-    """Returns ``uptime``, ``disk_free``, ``disk_total`` and ``wall_time``."""
+    """Returns the process's ``uptime``, ``disk_free``, ``disk_total`` and ``wall_time``
+    as a dict."""
     measures: Measures = field(factory=Measures)
     access: Access = field(factory=Access)
     state_machine: StateMachine = field(factory=StateMachine)
     log: Logger = field(factory=lambda: Logger(namespace="uring.node"))
     runner: Runner = field(init=False)
     schedule_turn: Callable[[], None] = field(default=lambda: None, init=False)
-    """Requests a processing turn at the end of this reactor iteration."""
+    """Schedules a run of the Raft loop (``raft_loop.py``) for the end of this reactor iteration."""
     update_role: Callable[[], None] = field(default=lambda: None, init=False)
     """Notifies the components if this node's role or the leader has changed."""
     members: dict[int, MemberRecord] = field(factory=dict, init=False)
-    """The members of the applied configuration."""
+    """The members in the most recently applied configuration, by node ID."""
     hellos: dict[int, Hello] = field(factory=dict, init=False)
-    """The last accepted hello of each node."""
+    """The last accepted hello (the connection handshake) from each node, by node ID."""
     conf_index: int = field(default=0, init=False)
     """The index of the last configuration change that this process has applied."""
     installing: bool = field(default=False, init=False)
     """Whether the state is being replaced by a snapshot."""
     faults: dict[str, str] = field(factory=dict, init=False)
-    """Descriptions of present faults by their codes.
+    """The node's current faults, as a mapping from fault code to description.
 
-    "bootstrap": it waits for a peer before it founds a cluster; "disk" hangs; "space" is short;
-    "diverged": its log does not fit the cluster's, and it has stopped serving.
+    - "bootstrap": the node is waiting for a peer before it founds a cluster.
+    - "disk": a disk write is blocked.
+    - "space": the disk is nearly full, or the quota is exceeded.
+    - "diverged": the node's log contradicts the cluster's, so it has stopped serving.
     """
 
     def __attrs_post_init__(self) -> None:
@@ -74,15 +77,17 @@ class Context:
         return self.settings.node_id
 
     def connected_hellos(self) -> dict[int, Hello]:
-        """Return what the connected nodes say of themselves."""
+        """Return the hello message of each currently connected node, by node ID."""
         connected = self.mesh.connected()
         return {node_id: each for node_id, each in self.hellos.items() if node_id in connected}
 
     def send(self, to: int, messages: Sequence[PeerMessage]) -> None:
-        """Send ``messages`` to a peer, or report to the core that it cannot be reached."""
+        """Send ``messages`` to a peer.  If that fails, tell the Raft core that it is
+        unreachable.
+        """
         if not self.mesh.send(to, messages):
             self.raft.report_unreachable(to)
 
     def addresses(self) -> dict[int, str]:
-        """Return id -> "host:port" of every member."""
+        """Return each member's "host:port" address, by node ID."""
         return {node_id: member.address for node_id, member in self.members.items()}

@@ -1,4 +1,4 @@
-"""The implementation of :class:`uring.core.engine.interface.Engine`: the requests of the APIs."""
+"""Implements :class:`uring.core.engine.interface.Engine`, through which the APIs use a node."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ STOPPING = "the node is stopping; ask another node"
 
 
 def _as_query(command: Command) -> Txn | None:
-    """Return the transaction in ``command`` if it only reads.  Repeating it does no harm."""
+    """Return the transaction in ``command`` if it is read-only, and otherwise None.
+
+    A read-only transaction is safe to run twice, so its idempotency key can be ignored.
+    """
     txn = command.command if type(command) is Stamped or type(command) is Once else command
     return txn if type(txn) is Txn and only_reads(txn) else None
 
@@ -65,7 +68,7 @@ class NodeEngine:
     warnings: Callable[[float], dict[str, Any]]
     probe: DiskProbe | None
     is_stopping: bool = field(default=False, init=False)
-    """Whether new commands are refused, because the node stops when the others are answered."""
+    """Whether the node is shutting down: it refuses new commands and finishes the pending ones."""
     access: Access = field(init=False)
     measures: Measures = field(init=False)
     locks: dict[str, DeferredLock] = field(factory=dict, init=False)
@@ -76,7 +79,7 @@ class NodeEngine:
         self.measures = self.context.measures
 
     def require(self, permission: Permission) -> None:
-        """See Engine.  The node itself needs no token."""
+        """Allow everything: direct callers inside the node need no token.  See Engine."""
 
     def submit(
         self,
@@ -88,7 +91,9 @@ class NodeEngine:
         if self.node.cluster_version.current < idempotency.STAMPS_VERSION:
             has_stamp = any(getattr(each, "stamp", 0) for each in commands)
             if has_stamp and (problem := self.node.serving.refusal()):
-                done([problem] * len(commands))  # the cluster version may be higher by now
+                # Refuse instead of dropping the stamps.  This node may be out of date, and the
+                # cluster version may already support them.
+                done([problem] * len(commands))
                 return
             commands = list(map(without_stamp, commands))
         kinds = set(map(type, map(unwrapped, commands)))
@@ -118,14 +123,14 @@ class NodeEngine:
             self.context.schedule_turn()
 
     def _skip_reserved_lease_ids(self, commands: Sequence[Command], client: object) -> None:
-        """Raise the counter of lease IDs before the first command that takes an ID from it."""
+        """Move the lease ID counter past the reserved IDs before a Grant first draws from it."""
         takes_id = any(type(each) is Grant and not each.id for each in map(unwrapped, commands))
         if takes_id and leases.last_id(self.context.directory.state) < leases.RESERVED_IDS:
             skip = RaiseCounters(0, leases.RESERVED_IDS)
             self.node.proposals.add([skip], lambda results: None, None, client)
 
     def _refusals(self, commands: Sequence[Command]) -> Sequence[UringError | None]:
-        """Return for each command why it must not be proposed, or nothing if all can be."""
+        """Return an error or None for each command.  An empty result means that all are allowed."""
         leader = self.context.raft.leader_id
         problems: Sequence[UringError | None] = ()
         if self.is_stopping or not self.context.runner.is_running:
@@ -147,7 +152,7 @@ class NodeEngine:
     def _submit_apart(
         self, commands: Sequence[Command], done: Done, check: Check | None, client: object
     ) -> None:
-        """Answer the transactions that only read as queries, and propose the other commands."""
+        """Run the read-only transactions as queries, and propose the remaining commands."""
 
         def ask(one: Sequence[Command], answer: Done) -> None:
             query = _as_query(one[0])
@@ -161,7 +166,7 @@ class NodeEngine:
     def _revoke_after_reading(
         self, commands: Sequence[Command], done: Done, check: Check | None, client: object
     ) -> None:
-        """Read the keys of the leases here, because cluster version 1 has no RevokeWithin."""
+        """Emulate RevokeWithin for cluster version 1: check each lease's keys, then revoke it."""
         revocations = [each for each in commands if type(each) is RevokeWithin]
 
         def on_leases(answers: Sequence[Any]) -> None:
@@ -185,7 +190,9 @@ class NodeEngine:
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """See Engine.  A stale read is linearizable, too, while the state here may be too old."""
+        """See Engine.  If the local state may be too old, even a stale read is made
+        linearizable.
+        """
         context = self.context
         if not context.runner.is_running:
             done([self._stopped()] * len(queries))
@@ -231,7 +238,8 @@ class NodeEngine:
 
     def _own_state(self) -> Readable:
         self._check_running()
-        if self.context.directory.failed:  # the next tick stops the node
+        # The store has failed, and the next tick will stop the node.
+        if self.context.directory.failed:
             raise self._stopped()
         if self.context.installing:
             raise self.node.serving.unavailable()
@@ -290,9 +298,10 @@ class NodeEngine:
     def _change_members(
         self, action: Action, node_id: int, address: str, call: Call | None
     ) -> Deferred[None]:
-        """Request a change when this node knows all earlier ones.
+        """Catch up with the leader, so that all earlier changes are known, then request this one.
 
-        The result may be cancelled, such as when the client disconnects; the request goes on.
+        The returned Deferred may be cancelled, for example when the client disconnects.  That does
+        not cancel the membership change.
         """
         request = partial(self.node.membership.request, action, node_id, address, call)
         changed: Deferred[None] = Deferred()
@@ -343,7 +352,7 @@ class NodeEngine:
             "cluster_version": version.current,
             "cluster_version_supported": version.supported,
             "cluster_version_waits_for": waits_for,
-            # The names of the same fields in earlier releases.
+            # Earlier releases called the cluster version "feature level".  Keep those fields too.
             "feature_level": version.current,
             "feature_level_supported": version.supported,
             "feature_level_waits_for": waits_for,

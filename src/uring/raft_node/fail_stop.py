@@ -1,4 +1,4 @@
-"""Running the work of a node: a failure stops the node for good, as its state may be wrong."""
+"""Fail-stop error handling: an unexpected error stops the node, as its state may be wrong."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ DISK_REMEDY = (
 
 
 class ProgramTooOld(ValueError):
-    """The cluster version is higher than this program supports.  No traceback is logged."""
+    """The cluster version is higher than this release supports.  No traceback is logged."""
 
     stops_node = True
 
@@ -31,13 +31,13 @@ class ProgramTooOld(ValueError):
 @define(eq=False)
 class Runner:
     fail_stop: Callable[[str], None]
-    """Ends the process.  The argument is the reason."""
+    """Exits the process.  The argument is the reason."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.node"))
     is_running: bool = field(default=False, init=False)
     on_diverged: Callable[[str], None] = field(
         default=Factory(attrgetter("fail_stop"), takes_self=True), init=False
     )
-    """Is called in place of ``fail_stop``, with the evidence, if the log has diverged."""
+    """Called instead of ``fail_stop`` if the log has diverged.  The argument is the evidence."""
 
     def guard(self, work: Callable[..., None], *arguments: Any) -> None:
         """Call ``work``, and stop the node if it raises an exception."""
@@ -55,7 +55,10 @@ class Runner:
             self._stop(f"{type(error).__name__}: {error}")
 
     def run_in_thread(self, thread: Thread, job: Job, what: str, then: Callable[[], None]) -> None:
-        """Call ``job.write`` in ``thread``, then ``then`` here; ``what`` describes a failure."""
+        """Run ``job.write`` in ``thread``, then call ``then`` in the reactor thread.
+
+        If the write fails, stop the node, and use ``what`` as the start of the error message.
+        """
 
         def finished(result: object) -> None:
             if self.check_disk(result, what):
@@ -64,9 +67,9 @@ class Runner:
         thread.submit(job.write, partial(self.guard, finished))
 
     def check_disk(self, result: object, what: str) -> bool:
-        """Tell whether the node is running; stop it if ``result`` is a Failure.
+        """Stop the node if ``result`` is a Failure.  Return whether the node is still running.
 
-        A disk operation that has failed is never repeated.
+        A failed disk operation is never retried.
         """
         if not isinstance(result, Failure):
             return self.is_running

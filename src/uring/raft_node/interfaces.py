@@ -1,4 +1,7 @@
-"""The interfaces of a node's surroundings, which the server and the simulator implement."""
+"""The disk, thread and network interfaces that a node uses.
+
+The server provides the real implementations, and the simulator provides fakes.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ class Directory(Protocol):
 
 
 class Thread(Protocol):
-    """Runs jobs in the order of their arrival; see ``store/disk_thread.py``."""
+    """A worker thread that runs jobs in submission order; see ``store/disk_thread.py``."""
 
     last_duration: float
 

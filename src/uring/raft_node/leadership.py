@@ -1,4 +1,4 @@
-"""Changes of this node's role and of the leader."""
+"""Reacts to role and leader changes, to a crashed leader, and to a stalled disk."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ class Leadership:
     _leader: int = field(default=0, init=False)
     _role: str = field(default="Follower", init=False)
     _lost_leader: int = field(default=0, init=False)
-    """The last leader, if its process has ended and there is no other one yet."""
+    """The ID of the previous leader if its process has exited and no successor is known, or 0."""
     _lost_term: int = field(default=0, init=False)
-    """The term of that leader."""
+    """The term in which ``_lost_leader`` was the leader."""
     _campaign: IDelayedCall | None = field(default=None, init=False)
 
     def update(self) -> None:
@@ -52,11 +52,13 @@ class Leadership:
 
     @stops_node_on_error
     def on_refused(self, peer: int) -> None:
-        """Replace a leader whose address refuses connections, without an election time-out.
+        """Start an early election if the leader's address refuses connections.
 
-        A short random delay prevents that all nodes campaign at once.  If only this node cannot
-        connect, the others refuse the pre-vote (thesis 9.6).  This is called at every attempt to
-        connect, so a failed campaign is repeated.
+        A refused connection means that the process has exited, so there is no need to wait for the
+        election timeout.  A short random delay keeps the nodes from campaigning simultaneously.  If
+        the leader is alive and only this node cannot connect, the others reject the pre-vote
+        (thesis 9.6).  This method runs after every refused connection attempt, which retries a
+        failed campaign.
         """
         context = self.context
         if not context.runner.is_running or not context.settings.lost_leader:
@@ -77,17 +79,18 @@ class Leadership:
         self._campaign = None
         raft = self.context.raft
         if raft.role is Role.FOLLOWER and raft.term > self._lost_term:
-            # Another node has passed a pre-vote, and its votes may be on their way.  A campaign
-            # would depose it just when it wins, so only the election time-out begins the next one.
+            # The term has risen, so another node has won a pre-vote and may be about to win the
+            # election.  Campaigning now would depose it, so wait for the election timeout instead.
             return
         if not raft.leader_id and self._lost_leader and "disk" not in self.context.faults:
             raft.campaign()
             self.context.schedule_turn()
 
     def is_disk_stalled(self, now: float) -> bool:
-        """Tell whether a write has hung for an election time-out; a leader then steps down.
+        """Return whether a disk write has been blocked for more than an election timeout.
 
-        Without its disk a leader cannot commit, and a follower cannot vote.
+        If so, record the fault, and step down if this node is the leader.  Without a working disk,
+        a leader cannot commit and a follower cannot vote.
         """
         context = self.context
         faults = self.context.faults

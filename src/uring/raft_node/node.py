@@ -1,4 +1,4 @@
-"""One Raft member: it passes time to its components."""
+"""A Raft member's life cycle: startup, the periodic tick, and shutdown."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ from uring.raft_node.raft.types import Role
 from uring.raft_node.raft_loop import RaftLoop
 
 ANSWER_SECONDS = 0.01
-"""How often a node that stops checks whether all commands are answered."""
+"""How often a node that is shutting down checks for pending commands, in seconds."""
 
 
 class Node(Components):
-    """A member of the cluster, or a node that waits to be added.
+    """A member of the cluster, or a node that is waiting to be added.
 
-    The APIs use its ``engine``, and the connections to other nodes its ``peers``.
+    The APIs send requests to ``engine``.  The peer connections deliver messages to ``peers``.
     """
 
     def __init__(
@@ -37,7 +37,9 @@ class Node(Components):
         warnings: Callable[[float], dict[str, Any]] = lambda last: {"since": last, "warnings": []},
         probe: DiskProbe | None = None,
     ) -> None:
-        """See Engine for ``warnings`` and ``probe``."""
+        """``warnings`` implements ``Engine.warnings``, and ``probe`` serves
+        ``Engine.probe_disk``.
+        """
         super().__init__(context)
         self._last_tick = 0.0
         self._is_replaying = False
@@ -57,7 +59,7 @@ class Node(Components):
     # -- start and stop --------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Begin to tick and to connect.  The only voter of a cluster campaigns at once."""
+        """Start ticking and connect to the peers.  A cluster's only voter campaigns immediately."""
         self.context.runner.guard(self._start)
 
     def _start(self) -> None:
@@ -79,17 +81,18 @@ class Node(Components):
         raft = self.raft
         if raft.conf_state.voters == (self.context.id,) and not raft.is_leader:
             raft.campaign()
-        # The core does not campaign before it has applied all changes of the members.
+        # The core refuses to campaign until it has applied all committed membership changes.  While
+        # the log is still being replayed, every tick tries again.
         self._is_replaying = raft.role is Role.FOLLOWER and raft.applied < raft.commit
 
     def founded(self, raft: RawNode) -> None:
-        """Lead the cluster that this node has founded; ``raft`` has read its first entry."""
+        """Take the lead of a newly founded cluster.  ``raft`` has loaded the first log entry."""
         self.context.raft = raft
         self.peers.joined_cluster()
         self.context.runner.guard(self._campaign_alone)
 
     def stop(self) -> None:
-        """Answer all requests.  The caller then closes the connections, threads and directory."""
+        """Fail all pending requests.  The caller then closes the connections, threads and store."""
         self.context.runner.is_running = False
         if self._tick_call is not None and self._tick_call.active():
             self._tick_call.cancel()
@@ -107,9 +110,10 @@ class Node(Components):
         self.hub.stop()
 
     def withdraw(self, evidence: str) -> None:
-        """Stop serving, because the log has diverged.  The caller closes the peers' connections.
+        """Stop serving because the log has diverged.  The caller closes the peer connections.
 
-        The process continues, so that the doctor can ask it, and no service manager restarts it.
+        The process keeps running, so that ``uring doctor`` can query it, and so that a service
+        manager does not restart it.
         """
         context = self.context
         reason = context.faults["diverged"] = (
@@ -127,7 +131,7 @@ class Node(Components):
         self.stop()
 
     def release_caches(self) -> None:
-        """Free memory after a load: drop the caches, and sync the state."""
+        """Free memory after a burst of load: drop the caches and flush the state to disk."""
         directory = self.context.directory
 
         def release() -> None:
@@ -141,9 +145,10 @@ class Node(Components):
             self.context.runner.guard(release)
 
     def hand_over(self) -> Deferred[None]:
-        """Before stopping: transfer the leadership to the best follower (thesis 3.10).
+        """Prepare for shutdown by transferring leadership to the best follower (thesis 3.10).
 
-        The result fires when all commands are answered.  New ones are refused after the transfer.
+        After the transfer, new commands are refused.  The Deferred fires when all pending commands
+        have completed.
         """
         return Deferred.fromCoroutine(self._hand_over())
 
@@ -154,7 +159,7 @@ class Node(Components):
             with suppress(UringError):
                 await self.membership.request("transfer", successor)
         self.engine.is_stopping = True
-        # A node that has failed cannot answer.
+        # Wait for the pending commands, unless the node fails and can never complete them.
         while runner.is_running and (self.proposals.waiting or self.renewals.waiting):
             await deferLater(self.context.clock, ANSWER_SECONDS)
 
@@ -164,8 +169,8 @@ class Node(Components):
         context = self.context
         settings = self.context.settings
         measures = self.context.measures
-        # Lists and backups may write to the store of the state, too.  If that fails, only the
-        # client that has requested them is told.
+        # Range reads and backups can also write to the store.  If such a write fails, only their
+        # client sees the error, so check for a failed store here and stop the node.
         context.directory.state.health.check()
         now = context.clock.seconds()
         gap = now - self._last_tick

@@ -1,16 +1,17 @@
-"""Raft messages on their way to other nodes.  Under load, two kinds of Appends wait for a moment.
+"""Sends Raft messages to other nodes.  Under load, two kinds of Append are briefly delayed.
 
-- A commit notice is an Append that only carries a new commit index.  The next Append with entries
-  follows soon, and carries the same index, which saves half of all messages.  Followers may learn
-  of a commit late (Raft paper, 5.3), unless they wait for a batch that they have forwarded.
-- A commit waits only for the fastest majority.  The other followers get several small entries in
-  one Append, and need only one sync for them.  If a fast follower slows down, another one overtakes
-  it, and its Appends are no longer delayed.
+- A commit notice is an Append without entries that only carries a new commit index.  Under load,
+  the next Append with entries follows soon and carries the same index, so dropping the notice saves
+  half of all messages.  A follower may learn of a commit late (Raft paper, 5.3), but its notice is
+  not delayed while it is waiting for a batch that it forwarded.
+- A commit needs only the fastest majority.  Entries for the other followers are combined into one
+  Append, which costs them a single disk sync.  If a fast follower slows down, another one takes its
+  place in the majority, and that follower's Appends are then sent immediately.
 
-Raft allows messages to be late or lost, so it is safe to delay an Append, or to drop a notice.  Two
-Appends are joined only if the second continues the first.  No entry leaves with a lower commit
-index than the core gave it: a follower that has a change of the members must know that the one
-before it is committed, or it could be elected by an outdated majority.
+Raft tolerates late and lost messages, so it is safe to delay an Append or to drop a notice.  Two
+Appends are merged only if the second continues the first.  An entry is never sent with a lower
+commit index than the core gave it: a follower that receives a membership change must know that the
+previous change is committed, or it could be elected by an outdated majority.
 """
 
 from __future__ import annotations
@@ -26,13 +27,16 @@ from uring.raft_node.raft.messages import Append, Message
 from uring.raft_node.raft.storage import data_size
 
 NOTICE_SECONDS = 0.005
-"""The delay of a notice, if the latest entries came within this time after the previous Append."""
+"""How long a commit notice is delayed on a busy leader, in seconds.
+
+The leader is busy if it sent its latest entries within this time of the previous Append.
+"""
 BATCH_SECONDS = 0.05
-"""The longest time that an Append waits for a follower that no commit needs."""
+"""The longest delay of an Append to a follower outside the fastest majority, in seconds."""
 BATCH_BYTES = 64 << 10
-"""Entries do not wait if they have at least this size together."""
+"""The total size of entries, in bytes, from which an Append is never delayed."""
 _EARLY_SECONDS = NOTICE_SECONDS / 100
-"""An Append that is due within this time is not worth another timer."""
+"""A delayed Append that is due within this many seconds is sent early, to save a timer."""
 
 
 class _Held(Struct, frozen=True, gc=False):
@@ -44,13 +48,14 @@ class _Held(Struct, frozen=True, gc=False):
 @define(eq=False)
 class _Follower:
     has_clients: bool = False
-    """Whether it has watches or forwards commands.  Its entries are then not delayed."""
+    """Whether the follower has watches or forwards commands.  If so, entries reach it without
+    delay."""
     has_forwarded: bool = False
-    """Whether it has forwarded commands since its last report."""
+    """Whether the follower has forwarded commands since its last health report."""
     awaited: int = 0
-    """The index of the last entry that it has forwarded."""
+    """The log index of the last batch that the follower forwarded."""
     commit: int = 0
-    """The commit index in the latest Append for it."""
+    """The commit index in the latest Append addressed to the follower."""
     held: _Held | None = None
 
 
@@ -61,10 +66,10 @@ class OutgoingMessages:
     _guarded: Callable[[Callable[[], None]], None]
     _followers: dict[int, _Follower] = field(factory=dict, init=False)
     _unneeded: Sequence[int] = field(default=(), init=False)
-    """The followers that the last commit did not wait for."""
+    """The IDs of the followers that were not part of the last commit's majority."""
     _committed_at: float = field(default=float("-inf"), init=False)
     _is_steady: bool = field(default=False, init=False)
-    """Whether the last commit has closely followed the one before."""
+    """Whether the last two commits were close together, which indicates a steady load."""
     _append_at: float = field(default=float("-inf"), init=False)
     """The time of the last Append, with or without entries."""
     _is_busy: bool = field(default=False, init=False)
@@ -82,7 +87,7 @@ class OutgoingMessages:
         follower.has_clients = follower.has_forwarded = True
 
     def awaited(self, by: int, index: int) -> None:
-        """Record that follower ``by`` waits for the entry at ``index`` to be applied."""
+        """Record that follower ``by`` is waiting for the entry at ``index``, which it forwarded."""
         self._follower(by).awaited = index
 
     def reported(self, by: int, has_watches: bool) -> None:
@@ -91,7 +96,7 @@ class OutgoingMessages:
         follower.has_forwarded = False
 
     def committed(self, lacking: Sequence[int]) -> None:
-        """Record a commit.  The followers in ``lacking`` have not acknowledged its entry yet."""
+        """Record a commit.  ``lacking`` lists the followers that have not acknowledged it yet."""
         before, self._committed_at = self._committed_at, self._clock.seconds()
         self._is_steady = self._committed_at - before < BATCH_SECONDS / 2
         self._unneeded = lacking
@@ -99,7 +104,9 @@ class OutgoingMessages:
     # -- sending -----------------------------------------------------------------------------------
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send ``messages`` now or soon, as one frame for each receiver."""
+        """Send ``messages`` as one frame for each receiver.  Some Appends may be delayed
+        briefly.
+        """
         frames: dict[int, list[Message]] = {}
         commits: dict[int, int] = {}
         has_entries = False
@@ -116,7 +123,7 @@ class OutgoingMessages:
             self._send_frame(to, frame, commits.get(to))
 
     def _send_frame(self, to: int, frame: list[Message], commit: int | None) -> None:
-        """Send or hold ``frame``; ``commit`` is that of its last Append, if it has one."""
+        """Send or delay ``frame``.  ``commit`` is the commit index of its last Append, if any."""
         follower = self._follower(to)
         held, follower.held = follower.held, None
         if held is not None:
@@ -135,7 +142,7 @@ class OutgoingMessages:
             follower.commit = commit
 
     def _delay(self, follower: _Follower, append: Append) -> float:
-        """Return how long ``append`` can wait."""
+        """Return the number of seconds by which ``append`` may be delayed."""
         if (
             self._is_steady
             and not follower.has_clients
@@ -149,7 +156,8 @@ class OutgoingMessages:
         return NOTICE_SECONDS if self._is_busy else 0.0
 
     def _wake_at(self, due: float) -> None:
-        # Most Appends leave with the next one, so a timer that is too early is not moved.
+        # Keep a timer that fires earlier than needed.  Most delayed Appends are sent together with
+        # the next Append before they are due, so rescheduling would be wasted work.
         if self._call is not None:
             if self._call_at <= due:
                 return
@@ -170,7 +178,7 @@ class OutgoingMessages:
                 self._send_held(to, follower)
 
     def flush(self) -> None:
-        """Send all that is held."""
+        """Send all delayed Appends immediately."""
         for to, follower in self._followers.items():
             self._send_held(to, follower)
 
@@ -187,7 +195,7 @@ class OutgoingMessages:
 
 
 def _join(first: Append, second: Message) -> Sequence[Message]:
-    """Return one Append if ``second`` continues ``first``, otherwise both messages."""
+    """Merge two Appends if ``second`` continues ``first``.  Otherwise return both messages."""
     end = first.prev_index + len(first.entries)
     if type(second) is Append and (second.term, second.prev_index) == (first.term, end):
         commit = max(first.commit, second.commit)

@@ -1,4 +1,4 @@
-"""Messages of other nodes, and changes of the connections to them."""
+"""Handles messages from other nodes, and peer connections that go up or down."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class PeerEvents:
     context: Context
     loop: RaftLoop
     handlers: Mapping[type, Callable[[Any], None]] = field(init=False)
-    """The handler of each type of message that is not for the Raft core."""
+    """The handlers by message type.  Messages of all other types go to the Raft core."""
 
     def __attrs_post_init__(self) -> None:
         node = self.node
@@ -64,7 +64,8 @@ class PeerEvents:
     def _receive(self, from_: int, messages: Sequence[Any]) -> None:
         directory = self.context.directory
         for message in messages:
-            # Members send reports to all connected nodes, also to those that are not members.
+            # A node without a cluster joins the sender's cluster when it receives a message.
+            # Health reports are the exception, because members send them to non-members too.
             is_allowed = directory.identity.cluster_id or type(message) is Report
             if not is_allowed and not self._join_cluster(from_):
                 return
@@ -74,7 +75,8 @@ class PeerEvents:
                 self.loop.schedule()
             elif from_ not in self.node.admission.unproven or not isinstance(message, RESPONSES):
                 self.context.raft.step(message)
-        if self.context.raft.has_ready():  # not after most acknowledgements
+        # Most acknowledgements create no work, so the loop need not run for them.
+        if self.context.raft.has_ready():
             self.loop.run_soon()
 
     def _on_forward(self, message: Forward) -> None:
@@ -86,13 +88,14 @@ class PeerEvents:
         self.node.health.on_report(message)
 
     def _join_cluster(self, peer: int) -> bool:
-        """Join the cluster of ``peer``, for good; return False if it belongs to none.
+        """Permanently join the cluster that ``peer`` belongs to.  Return False if none is known.
 
-        A node joins the cluster of the first member that treats it as a member.
+        A new node joins the cluster of the first peer that treats it as a member.
         """
         cluster = self.node.admission.clusters.get(peer, b"")
         if not cluster:
-            # The peer belonged to no cluster when it connected, and now it does.
+            # The peer's hello named no cluster, so it has joined one since it connected.  Reconnect
+            # to learn the cluster ID.
             self.context.mesh.renew(peer)
             return False
         self.context.directory.set_cluster_id(cluster)
@@ -100,7 +103,9 @@ class PeerEvents:
         return True
 
     def joined_cluster(self, but: int = 0) -> None:
-        """Reconnect to all nodes but one, as the hello messages name the cluster."""
+        """Reconnect to all nodes except ``but``, so that they get a hello with the new
+        cluster ID.
+        """
         context = self.context
         cluster = context.directory.identity.cluster_id.hex()
         context.log.info("this node belongs to cluster {cluster}", cluster=cluster)
@@ -109,7 +114,7 @@ class PeerEvents:
 
     @stops_node_on_error
     def on_up(self, peer: int) -> None:
-        """Repeat to a newly connected node what it may have missed."""
+        """Resend whatever a newly connected peer may have missed while it was disconnected."""
         self.node.health.greet(peer)
         if peer == self.context.raft.leader_id:
             self.node.proposer.propose_again()
@@ -119,7 +124,7 @@ class PeerEvents:
 
     @stops_node_on_error
     def on_down(self, peer: int) -> None:
-        """Report to the core that messages to a disconnected node may be lost."""
+        """Tell the Raft core that messages to a disconnected peer may have been lost."""
         if self.context.runner.is_running:
             self.context.raft.report_unreachable(peer)
             self.loop.schedule()

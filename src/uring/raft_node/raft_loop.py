@@ -1,8 +1,8 @@
-"""The processing loop of the Raft core: send, write, apply and answer, always in this order.
+"""The loop that drives the Raft core: send, write, apply and reply, always in this order.
 
-All messages and commands of one reactor iteration are stepped first.  Then everything that the core
-asks for is done at once: one batch for the disk thread, one frame for each peer, one transaction
-for the state machine, and the answers.
+One run of the loop is called a turn.  The core first receives all messages and commands of a
+reactor iteration, so that the turn can batch the resulting work: one write for the disk thread, one
+frame for each peer, one transaction for the state machine, and then the replies to clients.
 """
 
 from __future__ import annotations
@@ -25,11 +25,13 @@ from uring.raft_node.store.journal import JournalFull
 LOG_FAILED = "the log could not be written"
 
 TURN_SECONDS = 0.02
-"""After this time a turn lets the reactor handle other events."""
+"""How long one run of the loop may take before it yields to the reactor, in seconds."""
 WAIT_SECONDS = 0.002
-"""An idle node waits up to this long for a disk write, unless the last one took longer.  Waiting
-releases the interpreter lock, so the disk thread can run at once, and it saves an iteration of the
-reactor."""
+"""The longest time for which an idle node blocks the reactor to wait for a disk write.
+
+Blocking releases the GIL, so the disk thread starts immediately, and it saves a reactor iteration.
+The node does not block if the previous write took longer than this.
+"""
 _ENTRIES = attrgetter("entries")
 
 
@@ -40,15 +42,17 @@ class RaftLoop:
     _call: IDelayedCall | None = field(default=None, init=False)
     _appends: list[StorageAppend] = field(factory=list, init=False)
     _unwritten_commit: HardState | None = field(default=None, init=False)
-    """A hard state with only a new commit index, which is written with the next entries."""
+    """A hard state whose write is deferred until the next entries, as only its commit
+    index is new."""
     _is_writing: bool = field(default=False, init=False)
     _notices: list[Message] = field(factory=list, init=False)
-    """The messages about a commit that are sent after its reply."""
+    """Messages that announce a commit to the followers, held back until the client has
+    its reply."""
 
     # -- turns -----------------------------------------------------------------------------------
 
     def schedule(self) -> None:
-        """Request a turn at the end of this reactor iteration."""
+        """Schedule a run of the loop for the end of this reactor iteration."""
         context = self.context
         if self._call is None and context.runner.is_running:
             self._call = context.clock.callLater(0, context.runner.guard, self.run)
@@ -69,14 +73,15 @@ class RaftLoop:
         more = True
         began = context.clock.seconds()
         while more and runner.is_running:
-            # Commands that arrive while the leader's disk is writing are proposed together later.
-            # Otherwise each batch would cost a message to every follower, and its answer.
+            # While the leader's disk is writing, let new commands accumulate, and propose them
+            # together later.  Every batch costs a round trip to each follower.
             if not (self._is_writing and context.raft.is_leader):
                 self.node.proposer.propose_new()
             self.node.renewals.send_if_due()
             self._request_read_index()
             self._take_ready()
-            more = self._write()  # first, because other nodes wait for it
+            # Write before applying, because other nodes are waiting for the write.
+            more = self._write()
             if self.node.applier.waiting and runner.is_running:
                 more = self._apply() or more
             if self._notices:
@@ -85,7 +90,8 @@ class RaftLoop:
             if self.node.applier.can_apply or (
                 more and context.clock.seconds() - began > TURN_SECONDS
             ):
-                self.schedule()  # such as for a long log after a restart
+                # Yield to the reactor while there is a backlog, such as a long log after a restart.
+                self.schedule()
                 break
         applied = context.directory.state.applied_index
         if (
@@ -96,7 +102,11 @@ class RaftLoop:
             self.node.queries.run_all(reads)
 
     def run_soon(self) -> None:
-        """Run a turn now, unless clients are likely to send more in this reactor iteration."""
+        """Run the loop immediately if the node is nearly idle, and otherwise schedule it.
+
+        A busy node will probably receive more requests in this reactor iteration, and can batch
+        them.
+        """
         if self._call is None and self._is_nearly_idle():
             self.run()
         else:
@@ -125,7 +135,8 @@ class RaftLoop:
                 self._send(ready.messages)
             for state in ready.read_states:
                 self.node.reads.confirm(state.context, state.index)
-                self._request_read_index()  # for the reads that came in the meantime
+                # Reads that arrived while this read index was in flight need a new one.
+                self._request_read_index()
             if ready.append is not None:
                 self._appends.append(ready.append)
                 if ready.append.hard_state is not None and raft.is_leader:
@@ -134,7 +145,11 @@ class RaftLoop:
                 self.node.applier.waiting.append(ready.apply)
 
     def _replies_first(self, ready: Ready) -> bool:
-        """Tell whether ``ready`` only commits the entry that one client of the leader waits for."""
+        """Return whether to reply to the client before telling the followers about a commit.
+
+        This is the case on a leader if ``ready`` only commits a single entry, and a single client
+        call is waiting.
+        """
         return (
             ready.apply is not None
             and len(ready.apply.entries) == 1
@@ -150,7 +165,7 @@ class RaftLoop:
         self.node.outgoing.send(notices)
 
     def announce_commit(self) -> None:
-        """Send the commit index now, although it could wait."""
+        """Send the commit index to the followers immediately, by flushing all delayed messages."""
         self._send_notices()
         self.node.outgoing.flush()
 
@@ -161,7 +176,7 @@ class RaftLoop:
                 self.context.raft.read_index(read_context)
 
     def _apply(self) -> bool:
-        """Apply a slice of what is committed; return whether that was anything."""
+        """Apply the next slice of committed entries, and return whether any were applied."""
         applier = self.node.applier
         if applier.waiting and self.context.raft.installing_snapshot:
             applier.drop_outdated()
@@ -183,9 +198,10 @@ class RaftLoop:
         self.node.outgoing.send(others)
 
     def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
-        """Send the messages that waited for the disk, then process those addressed to this node.
+        """Deliver the responses that were waiting for a disk write.
 
-        ``done`` makes the written entries readable.  Other nodes need not wait for this.
+        Responses to other nodes are sent first, to keep their latency low.  Then ``done`` makes the
+        written entries readable, and finally the Raft core receives this node's own responses.
         """
         outgoing: list[Message] = []
         local = []
@@ -205,9 +221,9 @@ class RaftLoop:
     # -- the log ---------------------------------------------------------------------------------
 
     def _write(self) -> bool:
-        """Let the disk thread write all appended entries as one synced batch.
+        """Hand all appended entries to the disk thread, as one synced batch.
 
-        Return whether responses were delivered already.
+        Return whether any responses were delivered before this method returned.
         """
         if self._is_writing or not (
             self._appends or not self._is_only_commit(self._unwritten_commit)
@@ -264,7 +280,10 @@ class RaftLoop:
             is_awaited = False
 
     def _is_throttled(self) -> bool:
-        """Tell whether the queued entries must wait.  Elections and membership changes do not."""
+        """Return whether the queued entries must wait because the journal is nearly full.
+
+        Elections and membership changes are never throttled.
+        """
         appends = self._appends
         self.node.compaction.flush_if_nearly_full()
         if not self.node.compaction.is_throttled():
@@ -276,7 +295,7 @@ class RaftLoop:
         return kinds == {EntryKind.NORMAL} and not is_urgent
 
     def _can_block(self) -> bool:
-        """Tell whether the reactor can wait for the write without delaying a client's reply."""
+        """Return whether the reactor can block on the disk write without delaying any client."""
         node = self.node
         allowed = SINGLE_COMMANDS if self.context.raft.is_leader and not node.applier.waiting else 0
         is_fast = self.context.disk.last_duration < WAIT_SECONDS
@@ -285,7 +304,7 @@ class RaftLoop:
     def _wait_for_flush(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
     ) -> None:
-        """Write the entries after a flush of the database; new commands wait meanwhile."""
+        """Flush the database to free journal space, then retry the write.  New commands wait."""
         append = StorageAppend(
             hard_state=hard_state,
             entries=tuple(entries),
@@ -303,11 +322,13 @@ class RaftLoop:
         self.node.compaction.flush(flushed)
 
     def _is_only_commit(self, hard_state: HardState | None) -> bool:
-        """Tell whether only the commit index is new, which can wait for the next write.
+        """Return whether ``hard_state`` changes at most the commit index, so its write can wait.
 
-        After a restart the leader sends it again, or this node finds it when it leads; until then
-        its state may be older than before.  But the removal of a member must be durable before its
-        disk is wiped.  Otherwise a restarted node would wait for its vote forever.
+        Losing a commit index in a crash is normally safe: the node learns it again from the leader,
+        or by becoming the leader, and only has an older state until then.  A commit index that
+        covers a membership change must be written, however.  A removed member's disk may be wiped,
+        and a restarted node that has forgotten the removal would wait for that member's vote
+        forever.
         """
         saved = self.context.directory.log.hard_state
         if hard_state is None:
@@ -317,12 +338,15 @@ class RaftLoop:
         return not saved.commit < self.context.conf_index <= hard_state.commit
 
     def _install(self, append: StorageAppend) -> None:
-        """Replace the state and the log by the received snapshot, then write what follows it."""
+        """Replace the state and the log with the received snapshot, then write any later
+        entries.
+        """
         assert append.snapshot is not None
         context = self.context
         meta = append.snapshot.meta
         job = self.node.transfers.install(meta)
-        self._unwritten_commit = None  # it belongs to the old log
+        # The deferred commit index refers to the log that is being replaced.
+        self._unwritten_commit = None
         self._is_writing = context.installing = True
 
         def state_replaced() -> None:
@@ -333,7 +357,8 @@ class RaftLoop:
             def written() -> None:
                 batch.done()
                 self._is_writing = context.installing = False
-                self.node.reads.ask_again()  # the core has dropped answers of unknown members
+                # The core dropped any read index replies from members that it did not know yet.
+                self.node.reads.ask_again()
                 self.node.transfers.installed()
                 self.node.on_installed()
                 context.log.info("snapshot installed up to index {index}", index=meta.index)
@@ -348,7 +373,7 @@ class RaftLoop:
 
 
 def _includes(newer: Any, older: Any) -> bool:
-    """Tell whether both messages acknowledge entries, so that the newer one is enough."""
+    """Return whether ``newer`` is an acknowledgement of entries that makes ``older`` redundant."""
     if type(newer) is not AppendResponse or type(older) is not AppendResponse:
         return False
     is_same = (newer.to, newer.term) == (older.to, older.term)
@@ -356,7 +381,7 @@ def _includes(newer: Any, older: Any) -> bool:
 
 
 def _overwrite(entries: list[Entry], newer: Sequence[Entry]) -> None:
-    """Append ``newer``, and remove the entries that it replaces."""
+    """Append ``newer`` to ``entries``, first truncating any entries that it overlaps."""
     if entries and newer[0].index <= entries[-1].index:
         keep = newer[0].index - entries[0].index
         del entries[max(0, keep) :]

@@ -5,51 +5,58 @@ from __future__ import annotations
 from attrs import frozen
 
 HISTORY_CAP_BYTES = 2 << 30
-"""The size of the history at the most, unless the operator has given another one."""
+"""The default limit on the size of the change history, in bytes."""
 
 
 @frozen(kw_only=True)
 class NodeSettings:
-    """Identity, times (in seconds) and limits of a node."""
+    """A node's identity, timeouts and limits.  Times are in seconds."""
 
     node_id: int
     address: str
     version: str
     cluster_version: int
-    """The cluster version that the program supports (see members/cluster_version.py)."""
+    """The highest cluster version that this release supports (see members/cluster_version.py)."""
     cluster_name: str = ""
-    """The name of the cluster; empty if it has none."""
+    """The cluster's name, or an empty string if it has none."""
     tick: float = 0.05
     election: float = 1.0
-    """The election time-out."""
+    """The election timeout."""
     lost_leader: float = 0.1
-    """The approximate delay before a campaign when the leader's process has ended; 0 to wait for
-    the election time-out."""
+    """The approximate delay before starting an election after the leader's process has exited.
+
+    0 disables early elections, so that the node waits for the election timeout.
+    """
     request_timeout: float = 5.0
     waiting_commands: int = 100_000
     waiting_bytes: int = 64 << 20
     log_entries_max: int = 100_000
-    """The number of entries after which the database is flushed again.  A restarted node must apply
-    the entries since the last flush again."""
+    """The number of applied entries that triggers a database flush.
+
+    After a restart, the node must replay all entries since the last flush.
+    """
     log_bytes_max: int = 1 << 50
-    """The same for the used bytes of the journal.  A half full journal is always flushed."""
+    """The journal usage, in bytes, that triggers a flush.  A half full journal always
+    triggers one."""
     trailing_entries: int = 10_000
-    """Applied entries that stay in the log for followers, at the most."""
+    """The maximum number of applied entries that the log keeps for lagging followers."""
     history_entries: int | None = None
-    """The number of revisions that are kept at the most, for watches and for reads."""
+    """The maximum number of revisions that the history keeps for watches and reads."""
     history_bytes: int | None = None
-    """The size of the changes that are kept at the most, in bytes."""
+    """The maximum size of the change history, in bytes."""
     history_seconds: float = 600.0
-    """Changes are kept for this time, within those limits (see history_compaction.py)."""
+    """How long the history keeps a change, within its limits (see history_compaction.py)."""
     client_compacts: bool = False
-    """Whether changes are kept at any age, within those limits."""
+    """Whether clients compact the history.  If so, only the limits apply, and not a
+    change's age."""
     host: str = ""
     """The name of the machine or container."""
     data_dir: str = ""
     """The absolute path of the data directory."""
     command: str = ""
-    """The shell command that starts this node again; empty if it is unknown."""
+    """The shell command that restarts this node, or an empty string if it is unknown."""
     disk_reserve: int = 0
-    """Bytes that must be free for new data to be accepted; 0 to check nothing."""
+    """The free disk space, in bytes, below which new data is rejected.  0 disables the check."""
     quota: int = 0
-    """The size of the keys on disk above which no new data is accepted; 0 for no limit."""
+    """The on-disk size of the keys, in bytes, above which new data is rejected.  0 means
+    no limit."""

@@ -1,14 +1,15 @@
-"""Transfer of snapshots to followers, in chunks.  A transfer can be resumed, and is checked.
+"""Transfers snapshots to followers in chunks.  Transfers are resumable and checksummed.
 
-When the core decides that a follower needs a snapshot, a LevelDB snapshot of the present state is
-opened for reading, while writing continues.  Each follower is sent one chunk at a time, and its
-acknowledgement requests the next, which is read meanwhile.  So a slow follower costs the memory of
-one chunk.  An acknowledgement promises nothing about the disk, except for the last one.
+When the Raft core decides that a follower needs a snapshot, the leader opens a LevelDB snapshot of
+the current state, so writes can continue.  It sends one chunk at a time, and reads the next one
+while it waits for the acknowledgement.  A slow follower therefore costs only one chunk of memory.
+Only the final acknowledgement guarantees that the data is on the follower's disk.
 
-A chunk has whole records, so it can be larger than a message.  It is then sent in parts.
+A chunk consists of whole records, so it can exceed the size of a message.  Such a chunk is sent in
+several parts.
 
-On a slow link, a chunk that seems lost may still be on its way.  So it is retried with exponential
-backoff, messages become smaller, and the acknowledgement of a duplicate requests nothing.
+On a slow link, a chunk that seems lost may still be in flight.  Retries therefore use exponential
+backoff and smaller messages, and the acknowledgement of a duplicate chunk is ignored.
 """
 
 from __future__ import annotations
@@ -34,17 +35,20 @@ CHUNK_BYTES = 256 * 1024
 PART_BYTES = 2 << 20
 PART_BYTES_MIN = 4096
 FAST_SECONDS, FAST_FACTOR = 0.05, 8
-"""After an acknowledgement within this time, a chunk is so many times as large.  Under load, each
-chunk waits for several iterations of the reactor.  On a slow link, it delays heartbeats."""
+"""If a follower acknowledges within FAST_SECONDS, its chunks are FAST_FACTOR times as large.
+
+Large chunks help under load, when each one waits for several reactor iterations.  On a slow link,
+they would delay the heartbeats.
+"""
 PATIENCE_SECONDS = 30.0
-"""A transfer without progress for this time is cancelled; the core then begins another."""
+"""The seconds without progress after which a transfer is cancelled.  The core starts another."""
 RETRY_SECONDS_MAX = PATIENCE_SECONDS / 4
 HOLD_SECONDS = 30.0
-"""How long the log is kept for a follower that has just received a snapshot."""
+"""How long the leader keeps the log entries after a snapshot, for its receiver to catch up."""
 
 
 class Part(NamedTuple):
-    """A chunk or a part of it, with the summary of the snapshot if nothing follows."""
+    """The payload of one message: a chunk or part of one.  The last has the snapshot's summary."""
 
     data: bytes
     more: bool
@@ -53,42 +57,43 @@ class Part(NamedTuple):
 
 @define
 class Outgoing:
-    """A snapshot that is sent to a follower.  Times are seconds of the node's clock."""
+    """A snapshot that is being sent to a follower.  Times are in seconds on the node's clock."""
 
     message: InstallSnapshot
     reader: SnapshotReader
     limits_history: bool = False
-    """Whether the follower gets only the newest changes."""
+    """Whether the snapshot includes only the newest part of the change history."""
     position: bytes = b""
-    """Where the last chunk begins."""
+    """The position in the snapshot of the most recently sent chunk."""
     offset: int = 0
-    """Where the last part begins in this chunk."""
+    """The byte offset of the most recently sent part within its chunk."""
     accepts_parts: bool = False
     is_fast: bool = False
-    """Whether the last acknowledgement came within FAST_SECONDS."""
+    """Whether the last acknowledgement arrived within FAST_SECONDS."""
     reading: bool = False
     acknowledged: float = 0.0
     """When the follower last requested a chunk."""
     sent: float = 0.0
     sent_bytes: int = 0
     retries: int = 0
-    """How often the last part was sent again."""
+    """The number of times that the current part has been resent."""
     limit: int = field(factory=lambda: PART_BYTES)
-    """The size of a chunk or a part that the link can carry in time."""
+    """The maximum bytes per message, adapted to the speed of the link."""
     _chunk: tuple[tuple[bytes, int], bytes, bytes | None] | None = field(default=None, init=False)
-    """The chunk that was read last: its position and limit, its data, and the next position."""
+    """A cache of the last chunk read: ``((position, limit), data, next position)``."""
     _expected: bytes | None = field(default=None, init=False)
-    """The position after the last part, if this has completed a chunk."""
+    """The position of the next chunk, or None if there is none or the current one has
+    more parts."""
 
     def slow_down(self) -> None:
         self.limit = min(self.limit, max(PART_BYTES_MIN, self.sent_bytes // 2))
 
     def adapt(self, election: float) -> None:
-        """Adapt the size of messages to the time that the last acknowledgement has taken.
+        """Adjust the message size to the round-trip time of the last acknowledged message.
 
-        Heartbeats wait behind a message, so it must arrive within the election timeout.
+        Heartbeats queue behind a snapshot message, so it must arrive within the election timeout.
         """
-        # After a retry, it is not known which copy was acknowledged.
+        # After a retry, the round-trip time is unknown: either copy may have been acknowledged.
         seconds = math.nan if self.retries else self.acknowledged - self.sent
         self.is_fast = 0 <= seconds < FAST_SECONDS
         self.retries = 0
@@ -98,7 +103,7 @@ class Outgoing:
             self.limit = min(2 * self.limit, PART_BYTES)
 
     def read(self) -> Part:
-        """Return the part at the present position and offset.  Runs in a thread."""
+        """Return the part at the current position and offset.  Runs in the background thread."""
         if self._chunk is None and self.limits_history:
             self.reader.select(*snapshot_part(self.reader))
         limit = self.limit
@@ -110,14 +115,17 @@ class Outgoing:
         return Part(data[self.offset : end], more, summary)
 
     def read_ahead(self) -> None:
-        """Read the chunk that the follower will request next.  Runs in the same thread."""
+        """Prefetch the chunk that the follower will request next.  Runs in the background
+        thread.
+        """
         if self._expected is not None:
             self._load(self._expected, self.limit)
 
     def _load(self, position: bytes, limit: int) -> tuple[bytes, bytes | None]:
         if self._chunk is None or self._chunk[0] != (position, limit):
-            # Only a single record may need parts.  Otherwise, a chunk that is read again with
-            # another size could end before the parts that the follower has.
+            # Keep the chunk within the message size, so that only a single oversized record is ever
+            # split into parts.  Otherwise a chunk that is reread with a smaller size could end
+            # before the offset that the follower has already reached.
             size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), limit)
             self._chunk = (position, limit), *self.reader.read(position, size)
         return self._chunk[1:]
@@ -130,7 +138,7 @@ class Incoming:
     writing: bool = False
     received: float = 0.0
     parts: list[bytes] = field(factory=list)
-    """The first parts of the chunk at the position of the writer."""
+    """The parts of the current chunk that have been received so far."""
 
     @property
     def offset(self) -> int:
@@ -142,20 +150,22 @@ class SnapshotTransfers:
     context: Context
     _outgoing: dict[int, Outgoing] = field(factory=dict, init=False)
     _held: dict[int, tuple[int, float]] = field(factory=dict, init=False)
-    """By follower: the index of its new snapshot, and until when the log is kept for it."""
+    """Maps a follower's ID to the index of its new snapshot and the time until which later log
+    entries are kept for it."""
     _incoming: Incoming | None = field(default=None, init=False)
     _complete: Incoming | None = field(default=None, init=False)
 
     # -- sending ---------------------------------------------------------------------------------
 
     def send(self, message: InstallSnapshot) -> None:
-        """Begin to send a snapshot that the core has requested for ``message.to``."""
+        """Start sending the snapshot that the Raft core has requested for node ``message.to``."""
         now = self.context.clock.seconds()
         self._drop(message.to)
         state = self.context.directory.state
         reader = state.snapshot_reader(compacted_keys(state))
         if reader.meta != message.snapshot.meta:
-            # The state has changed since the core's request, which it repeats at once.
+            # The state has changed since the core requested the snapshot.  Report a failure, which
+            # makes the core retry immediately.
             reader.close()
             self.context.raft.report_snapshot(message.to, False)
             return
@@ -167,7 +177,7 @@ class SnapshotTransfers:
         self._read(outgoing, b"")
 
     def _read(self, outgoing: Outgoing, position: bytes, offset: int = 0) -> None:
-        """Read the chunk at ``position`` in a thread, then send it from ``offset`` on."""
+        """Read the chunk at ``position`` in a thread, then send the part starting at ``offset``."""
         if outgoing.reading:
             return
         outgoing.reading = True
@@ -188,7 +198,7 @@ class SnapshotTransfers:
             self._send_part(outgoing, result)
 
         self.context.background.submit(outgoing.read, done)
-        # An error is reported when the follower asks for that chunk.
+        # Ignore prefetch errors.  They are reported when the follower requests that chunk.
         self.context.background.submit(outgoing.read_ahead, lambda result: None)
 
     def _send_part(self, outgoing: Outgoing, part: Part) -> None:
@@ -201,7 +211,8 @@ class SnapshotTransfers:
                 size=len(part.data),
                 to=message.to,
             )
-            outgoing.sent = math.inf  # the next attempt follows when this one has timed out
+            # Disable retries of this part.  The core starts a new transfer when this one times out.
+            outgoing.sent = math.inf
             return
         outgoing.sent = self.context.clock.seconds()
         outgoing.sent_bytes = len(part.data)
@@ -228,7 +239,9 @@ class SnapshotTransfers:
             return
         is_sent = (ack.position, ack.offset) == (outgoing.position, outgoing.offset)
         if ack.status == "next" and is_sent:
-            return  # otherwise each duplicate would cause another one
+            # The follower requests what was already sent, so it has acknowledged a duplicate.
+            # Resending would make each duplicate cause another one.
+            return
         outgoing.acknowledged = self.context.clock.seconds()
         if ack.status == "refused":
             why = ack.detail
@@ -237,8 +250,9 @@ class SnapshotTransfers:
         elif ack.status == "done":
             self._drop(ack.from_)
             self._held[ack.from_] = (ack.index, self.context.clock.seconds() + HOLD_SECONDS)
-            # If the log was compacted past the snapshot meanwhile, the follower's answer does not
-            # suffice: only this report makes the core probe, and send another snapshot.
+            # Tell the core explicitly that the transfer has finished.  If the log was compacted
+            # past the snapshot in the meantime, the follower's Raft response is not enough: only
+            # this report makes the core probe the follower and send another snapshot.
             self.context.raft.report_snapshot(ack.from_, True)
             self.context.schedule_turn()
         else:
@@ -254,7 +268,8 @@ class SnapshotTransfers:
     def _drop(self, to: int) -> None:
         outgoing = self._outgoing.pop(to, None)
         if outgoing is not None:
-            # This runs after a read that may be under way in the same thread.
+            # Close the reader in the background thread, so that any read in progress finishes
+            # first.
             self.context.background.submit(outgoing.reader.close, lambda result: None)
 
     def tick(self, now: float) -> None:
@@ -283,7 +298,7 @@ class SnapshotTransfers:
             self._abandon()
 
     def held_from(self, now: float) -> int:
-        """Return the index after which the log must be kept for followers with a new snapshot."""
+        """Return the index after which the log must be kept for followers that get a snapshot."""
         self._held = {to: held for to, held in self._held.items() if held[1] > now}
         under_way = [each.message.snapshot.meta.index for each in self._outgoing.values()]
         return min([*under_way, *(index for index, _ in self._held.values())], default=1 << 63)
@@ -297,7 +312,8 @@ class SnapshotTransfers:
         incoming = self._incoming
         if incoming is None or incoming.message.snapshot.meta.index != chunk.index:
             if chunk.position:
-                self._ack(chunk, b"")  # this node was restarted, and needs the first chunk
+                # This node has lost the transfer in a restart, so ask for the first chunk again.
+                self._ack(chunk, b"")
                 return
             if incoming is not None and incoming.writing:
                 return
@@ -306,7 +322,8 @@ class SnapshotTransfers:
             if message is None:
                 return
             if message.snapshot.meta.index <= self.context.raft.commit:
-                # The core's answer tells the leader how much of the log this node has.
+                # The snapshot is not needed.  The core's response tells the leader how much of the
+                # log this node already has.
                 self.context.raft.step(message)
                 self._ack(chunk, b"", status="done")
                 return
@@ -317,17 +334,20 @@ class SnapshotTransfers:
             return
         if self._is_disk_full():
             self._abandon()
-            if chunk.position:  # The leader would repeat a refused first chunk at once.
+            # Do not refuse the first chunk explicitly: the leader would resend it immediately.
+            if chunk.position:
                 reason = "the disk has less than half of its reserve left"
                 self._ack(chunk, b"", status="refused", detail=reason)
             return
         self._receive(incoming, chunk)
 
     def _receive(self, incoming: Incoming, chunk: SnapshotChunk) -> None:
-        """Write a chunk when it is complete.  Until then, ask for what is missing."""
+        """Write the chunk if all its parts have arrived.  Otherwise request the next part."""
         position = incoming.writer.position
         if chunk.position == position and not (chunk.offset or chunk.more):
-            incoming.parts.clear()  # a new leader may send in one message what the last has begun
+            # Discard the partial chunk.  A new leader may send a chunk in one message that the
+            # previous leader had started to send in parts.
+            incoming.parts.clear()
         if (chunk.position, chunk.offset) == (position, incoming.offset):
             incoming.parts.append(chunk.data)
             if not chunk.more:
@@ -336,15 +356,16 @@ class SnapshotTransfers:
         self._ack(chunk, position, offset=incoming.offset)
 
     def _is_disk_full(self) -> bool:
-        """Tell whether less than half of the reserve is free.
+        """Return whether less than half of the disk reserve is free.
 
-        A snapshot may use the other half, because it may free more space than it needs.
+        A snapshot may use half of the reserve, because installing it may free more space than it
+        takes.
         """
         reserve = self.context.settings.disk_reserve
         return bool(reserve) and self.context.facts()["disk_free"] < reserve / 2
 
     def _write(self, incoming: Incoming, chunk: SnapshotChunk) -> None:
-        """Check and acknowledge a chunk, and write it while the leader sends the next one."""
+        """Verify and acknowledge a chunk, then write it while the leader sends the next one."""
         incoming.writing = True
 
         def accept() -> None:
@@ -372,10 +393,10 @@ class SnapshotTransfers:
                 return
             self._incoming = None
             self._complete = incoming
-            # The sender's term may have moved on since the first chunk.
+            # Prefer the last chunk's header, as the sender's term may have risen since the first.
             self.context.runner.guard(self.context.raft.step, _header(chunk) or incoming.message)
             if not self.context.raft.installing_snapshot:
-                # The node has caught up through the log meanwhile.
+                # The node has caught up from the log in the meantime, so discard the snapshot.
                 self._complete = None
                 self.context.background.submit(incoming.writer.abort, lambda result: None)
             self.context.schedule_turn()
@@ -388,7 +409,7 @@ class SnapshotTransfers:
         self.context.background.submit(incoming.writer.write_accepted, written)
 
     def _disk_failed(self, result: object, what: str) -> bool:
-        """Stop the node if the store has failed, and not only this snapshot."""
+        """Stop the node and return True if the whole store has failed, not just this snapshot."""
         if not self.context.directory.failed:
             return False
         return not self.context.runner.check_disk(result, what)
@@ -421,7 +442,7 @@ class SnapshotTransfers:
     # -- installing ------------------------------------------------------------------------------
 
     def install(self, meta: SnapshotMeta) -> Job:
-        """Return the job that replaces the state by the received one."""
+        """Return the disk job that replaces the state with the received snapshot."""
         complete = self._complete
         if complete is None or complete.message.snapshot.meta.index != meta.index:
             raise RuntimeError(f"no snapshot up to index {meta.index} has been received")
@@ -433,9 +454,9 @@ class SnapshotTransfers:
 
 
 def _header(chunk: SnapshotChunk) -> InstallSnapshot | None:
-    """Return the core's message in a chunk, or None if it has no valid one."""
+    """Decode the InstallSnapshot message in a chunk's header.  Return None if it is invalid."""
     try:
         (message,) = decode_messages(chunk.header)
-    except ValueError:  # undecodable, or not one message
+    except ValueError:  # The header is malformed, or does not contain exactly one message.
         return None
     return message if isinstance(message, InstallSnapshot) else None

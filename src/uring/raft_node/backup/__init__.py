@@ -1,4 +1,5 @@
-"""Backups of the whole state: the file format, the directory of backups, and the schedule.
+"""Backups of the whole state: the file format, the backup directory, and the schedule.
 
-Start with ``backup_file.py``, the format.  ``streaming.py`` takes a backup of a running node.
+Start with ``backup_file.py``, which defines the format.  ``streaming.py`` takes a backup of a
+running node.
 """

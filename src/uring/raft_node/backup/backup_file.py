@@ -1,8 +1,15 @@
 """The format of backup files.
 
-A backup consists of :data:`MAGIC`; a manifest (JSON); chunks of records, as in snapshots; an empty
-block; a summary (JSON) with the number of records and bytes and their SHA-256; and the SHA-256 of
-everything before it.  Manifest, chunks and summary each follow their length (4 bytes).
+A backup consists of these parts, in order:
+
+- :data:`MAGIC`
+- the manifest (JSON)
+- chunks of records, in the same format as in snapshots
+- an empty block, which marks the end of the chunks
+- the summary (JSON), with the records' count, size and SHA-256
+- the SHA-256 of everything before it
+
+The manifest, each chunk and the summary are blocks: they are prefixed with a 4-byte length.
 """
 
 from __future__ import annotations
@@ -18,8 +25,11 @@ from msgspec import Struct
 
 MAGIC = b"uring-backup 1\n"
 BLOCK_BYTES_MAX = 1 << 30
-"""More than any chunk: it has one record, or several with 256 KiB together.  All changes of one
-transaction are in the same record."""
+"""A sanity limit on a block's length, larger than any real chunk.
+
+A chunk holds either several records of up to 256 KiB in total, or a single larger record.  One
+record contains all the changes of a transaction.
+"""
 _LENGTH = struct.Struct(">I")
 _DIGEST_BYTES = 32
 _FIRST_KEY_OF_FORMAT_1 = b"\x01applied"
@@ -32,10 +42,10 @@ class Manifest(Struct, frozen=True):
     term: int
     revision: int
     taken: float
-    """The node's wall clock, in seconds since 1970."""
+    """When the backup was taken, as a Unix timestamp from the node's wall clock."""
     version: str
     cluster_version: int = msgspec.field(default=1, name="level")
-    """A program that supports only a lower one cannot restore the backup."""
+    """The cluster version.  A release that does not support it cannot restore the backup."""
 
 
 class Summary(Struct, frozen=True):
@@ -49,14 +59,15 @@ class BackupDamaged(ValueError):
 
 
 def block(data: bytes) -> bytes:
-    """Return ``data`` after its length."""
+    """Return ``data`` prefixed with its length."""
     return _LENGTH.pack(len(data)) + data
 
 
 def padded(summary: bytes, size: int) -> bytes:
-    """Return the summary for a file that has ``size`` bytes so far, with spaces at its end.
+    """Pad ``summary`` with spaces, so that the final checksum starts at a multiple of 512 bytes.
 
-    ``etcdctl snapshot save`` accepts only files that have a checksum after a multiple of 512 bytes.
+    ``etcdctl snapshot save`` rejects any other file size.  ``size`` is the number of bytes that
+    have been written so far.
     """
     return summary + b" " * (-(size + 2 * _LENGTH.size + len(summary)) % 512)
 
@@ -68,7 +79,7 @@ class BackupReader:
     _file: BinaryIO
     manifest: Manifest = field(init=False)
     summary: Summary | None = field(default=None, init=False)
-    """None before the last chunk."""
+    """The backup's summary, or None until all chunks have been read."""
     _hash: Any = field(factory=hashlib.sha256, init=False)
     _first_chunk: bytes = field(init=False)
 
@@ -80,11 +91,14 @@ class BackupReader:
 
     @property
     def has_format_1(self) -> bool:
-        """Whether ``format1`` must convert the records.  The manifest does not tell."""
+        """Whether the records are in storage format 1, and must be converted by ``format1``.
+
+        The manifest does not record the format, so it is detected from the first key.
+        """
         return self._first_chunk.startswith(_FIRST_KEY_OF_FORMAT_1, 2 * _LENGTH.size)
 
     def chunks(self) -> Iterator[bytes]:
-        """Yield every chunk.  Raises BackupDamaged, at the latest after the last one."""
+        """Yield every chunk.  BackupDamaged may be raised even after the last one was yielded."""
         chunk = self._first_chunk
         while chunk:
             yield chunk

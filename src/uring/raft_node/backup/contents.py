@@ -1,4 +1,4 @@
-"""What a backup file contains, and whether one beside it contains much more."""
+"""Counts the keys in a backup, and looks for a much fuller backup in the same directory."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Contents:
     path: Path
     manifest: Manifest
     keys: int
-    """The number of clients' keys, which include schedules and timers."""
+    """The number of client keys in the backup, including those for schedules and timers."""
 
 
 def read_contents(path: Path, progress: Callable[[int], None] = lambda size: None) -> Contents:
@@ -37,10 +37,11 @@ def read_contents(path: Path, progress: Callable[[int], None] = lambda size: Non
 
 
 def find_fuller(backup: Contents) -> Contents | None:
-    """Return the newest backup in the same directory that has more than twice as many keys.
+    """Return the newest backup in the same directory with more than twice as many keys, if any.
 
-    A cluster that was founded by accident is not always empty, because programs store their
-    schedules when they connect.  The backups of the same cluster count only if this one is empty.
+    This detects an attempt to restore a cluster that was founded by accident.  Such a cluster is
+    not always empty, because programs store their schedules when they connect.  Other backups of
+    the same cluster are considered only if ``backup`` is empty.
     """
     compared = {backup.manifest.cluster} if backup.keys else set()
     for path, manifest in sorted(_siblings(backup.path), key=lambda each: -each[1].taken):
@@ -50,13 +51,14 @@ def find_fuller(backup: Contents) -> Contents | None:
             other = read_contents(path)
             if other.keys > 2 * backup.keys:
                 return other
-            if other.keys:  # backups can be large, so one for each cluster must do
+            # Backups can be large, so read only the newest non-empty one of each cluster.
+            if other.keys:
                 compared.add(manifest.cluster)
     return None
 
 
 def _siblings(path: Path) -> Iterator[tuple[Path, Manifest]]:
-    """Yield the readable backups beside ``path``, apart from those that are being written."""
+    """Yield the readable backups in the same directory as ``path``, skipping temporary files."""
     with suppress(OSError):
         for other in path.resolve().parent.iterdir():
             with suppress(BackupDamaged, OSError):

@@ -1,7 +1,7 @@
-"""A directory of backups, in which the newest are kept.  All functions here block.
+"""A directory that keeps a node's newest backups.  All functions here do blocking I/O.
 
-A backup is written to a file whose name begins with a dot, synced, verified, and only then renamed.
-Older backups are removed after that, so a crash never leaves fewer complete backups than before.
+A backup is written to a hidden temporary file, synced, verified, and only then renamed.  Older
+backups are deleted after the rename, so a crash never reduces the number of complete backups.
 """
 
 from __future__ import annotations
@@ -26,36 +26,36 @@ from uring.raft_node.store.leveldb import sync_directory
 _STAMP = "%Y%m%dT%H%M%SZ"
 _NAME = re.compile(r"uring-(\w+)-node(\d+)-(\d{8}T\d{6}Z)-(\d+)\.backup")
 ABANDONED_SECONDS = 3600.0
-"""A temporary file that has not changed for this time belongs to a process that was killed."""
+"""The age, in seconds, at which an unmodified temporary file is assumed to be left by a crash."""
 
 
 class ArchiveError(Exception):
-    """A backup could not be stored; the message has one line."""
+    """A backup could not be stored.  The message is a single line."""
 
 
 @frozen(order=True)
 class Kept:
-    """A complete backup.  They are ordered by the log index, as the clock may have been wrong."""
+    """A complete backup file.  Backups sort by log index, because the clock may have been wrong."""
 
     index: int
     taken: float
-    """Seconds since 1970."""
+    """When the backup was taken, as a Unix timestamp."""
     name: str = field(order=False)
     bytes: int = field(order=False)
 
 
 @frozen
 class Archive:
-    """The backups of one cluster that one node has made; other files are not touched."""
+    """One node's backups of one cluster.  Other files in the directory are left alone."""
 
     path: Path
     cluster: str
-    """The cluster id in hexadecimal digits."""
+    """The cluster ID, in hexadecimal."""
     node: int
     keep: int
     """The number of backups to keep."""
     reserve: int
-    """Bytes that must stay free on the file system."""
+    """The number of bytes that must stay free on the file system."""
 
     @property
     def _prefix(self) -> str:
@@ -67,15 +67,15 @@ class Archive:
         return sorted(kept for cluster, node, kept in self._scan() if (cluster, node) == own)
 
     def other_clusters(self) -> dict[str, Kept]:
-        """Return the newest backup of each other cluster, by its short ID.  Raises ArchiveError."""
+        """Map each other cluster's short ID to its newest backup.  Raises ArchiveError."""
         found = sorted(self._scan(), key=lambda each: each[2].taken)
         return {cluster: kept for cluster, _, kept in found if cluster != self.cluster[:8]}
 
     def _scan(self) -> Iterator[tuple[str, int, Kept]]:
-        """Yield the periodic backups of all clusters and nodes."""
+        """Yield (cluster, node, backup) for every periodic backup in the directory."""
         try:
             for entry in list(os.scandir(self.path)):
-                # Another node may have removed its file meanwhile, and a date may be invalid.
+                # Skip a file that another node has just deleted, or whose name has an invalid date.
                 with suppress(FileNotFoundError, ValueError):
                     if (match := _NAME.fullmatch(entry.name)) and entry.is_file():
                         cluster, node, stamp, index = match.groups()
@@ -86,7 +86,7 @@ class Archive:
             raise ArchiveError(self._explain(problem)) from problem
 
     def begin(self) -> Draft:
-        """Begin a backup.  Raises ArchiveError if one of the last size would not fit."""
+        """Start a backup.  Raises ArchiveError if one as large as the previous would not fit."""
         kept = self.kept()
         path = self.path / f".{self._prefix}partial"
         path.unlink(missing_ok=True)
@@ -98,20 +98,21 @@ class Archive:
             raise ArchiveError(self._explain(problem)) from problem
 
     def write(self, draft: Draft, piece: bytes) -> None:
-        """Add a piece, if there is still room for it.  Raises ArchiveError, OSError."""
+        """Append ``piece`` to the draft if there is enough space.  Raises ArchiveError, OSError."""
         self.check_room(len(piece))
         draft.file.write(piece)
 
     def finish(self, draft: Draft) -> tuple[Kept, list[str]]:
-        """Complete a backup; return it, and the names of removed older ones.
+        """Verify and rename the draft, and delete the oldest backups beyond ``keep``.
 
-        Raises ArchiveError, BackupDamaged, OSError.
+        Return the new backup and the names of the deleted files.  Raises ArchiveError,
+        BackupDamaged, OSError.
         """
         manifest = draft.verified()
         kept = self.kept()
         newest = max((each.index for each in kept), default=0)
         if manifest.index < newest:
-            # It would replace a better backup in the long run.
+            # Keeping this backup would eventually push out one that has newer data.
             raise ArchiveError(
                 f"this node is still catching up: it has applied entry {manifest.index}, and its "
                 f"last backup has entry {newest}"
@@ -143,30 +144,31 @@ class Archive:
 
 @define(eq=False)
 class Draft:
-    """A backup that is written to a temporary file until it is complete and durable."""
+    """A backup in progress, which stays in a temporary file until it is complete and synced."""
 
     path: Path
     file: BinaryIO
 
     @classmethod
     def beside(cls, path: Path) -> Draft:
-        """Begin a backup for :meth:`keep_as` ``path``; remove abandoned ones.  Raises OSError."""
+        """Create a temporary file next to ``path``, and delete abandoned ones.  Raises OSError."""
         for other in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):
-            with suppress(OSError):  # just completed, or owned by another user
+            # The file may have just been renamed by its writer, or may belong to another user.
+            with suppress(OSError):
                 if other.stat().st_mtime < time.time() - ABANDONED_SECONDS:
                     other.unlink()
         descriptor, name = mkstemp(prefix=f".{path.name}.", suffix=".partial", dir=path.parent)
         return cls(Path(name), os.fdopen(descriptor, "w+b"))
 
     def verified(self) -> Manifest:
-        """Sync the file, and read it as a restore would.  Raises BackupDamaged, OSError."""
+        """Sync and verify the file, and return its manifest.  Raises BackupDamaged, OSError."""
         self.file.flush()
         os.fsync(self.file.fileno())
         self.file.seek(0)
         return BackupReader(self.file).verify()
 
     def keep_as(self, path: Path) -> None:
-        """Rename the file, with the mode of a file that it replaces.  Raises OSError."""
+        """Rename the draft to ``path``, preserving a replaced file's mode.  Raises OSError."""
         self.file.close()
         if path.exists():
             shutil.copymode(path, self.path)
@@ -175,6 +177,6 @@ class Draft:
 
     def discard(self) -> None:
         try:
-            self.file.close()  # fails if the disk is full
+            self.file.close()  # Closing flushes the buffer, which fails if the disk is full.
         finally:
             self.path.unlink(missing_ok=True)

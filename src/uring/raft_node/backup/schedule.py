@@ -1,8 +1,8 @@
-"""Periodic backups: a node with a --backup-dir backs up its own state.
+"""Periodic backups: a node that is started with --backup-dir backs up its own state.
 
-Each interval of the wall clock is divided among the members by their ids, so that two nodes do not
-make a backup at the same time.  A node that was down at its time makes the backup after its start.
-Failures are logged, published in the node's status, and retried; they never stop the node.
+The members stagger their backups over each wall-clock interval in the order of their IDs, so that
+no two start at the same time.  A node that was down at its scheduled time catches up after it
+starts.  Failures are logged, shown in the node's status, and retried.  They never stop the node.
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from uring.raft_node.interfaces import Thread
 
 CHECK_SECONDS = 1.0
 RETRY_SECONDS = 300.0
-"""The longest time until the next attempt after a failure, unless the interval is shorter."""
+"""The longest delay before retrying a failed backup, in seconds.  The interval also caps it."""
 FIRST_SECONDS = 30.0
-"""Nodes that start late for their backup begin after a random part of this time."""
+"""The longest random delay between a node's start and an overdue backup, in seconds."""
 GRACE_SECONDS = 60.0
-"""The last backup is too old after two intervals and this time."""
+"""Extra seconds, on top of two intervals, before the last backup is reported as too old."""
 RESCAN_SECONDS = 60.0
-"""How often the directory is read while it has backups of an unrelated cluster."""
+"""How often to rescan the directory while it has backups of an unrelated cluster, in seconds."""
 VERIFY_BYTES_PER_SECOND = 1 << 20
-"""The slowest disk that can verify a backup without a timeout."""
+"""The minimum disk speed that the timeout for verifying a backup allows for."""
 OTHER_CLUSTERS_MAX = 8
-"""The most clusters in the status, which is part of every health report."""
+"""The maximum number of other clusters in the status, which is sent with every health report."""
 _HANGS = "the disk of --backup-dir is not responding"
 
 T = TypeVar("T")
@@ -48,24 +48,24 @@ T = TypeVar("T")
 class PeriodicBackups:
     context: Context
     begin_backup: Callable[[], Backup]
-    """See uring.core.engine.interface.Engine."""
+    """Starts reading a backup; see :class:`uring.core.engine.interface.Engine`."""
     archive: Callable[[str], Archive]
-    """Returns the archive for a cluster id."""
+    """Returns the archive for a cluster ID."""
     thread: Thread
-    """A thread for the archive alone, whose disk may be slow."""
+    """A dedicated thread for the backup directory, whose disk may be slow."""
     interval: float
     """Seconds between two backups."""
     last: Kept | None = field(default=None, init=False)
     _seconds: float = field(default=0.0, init=False)
     _failure: str | None = field(default=None, init=False)
-    """Why the last attempt failed."""
+    """The error message of the last attempt, or None if it succeeded."""
     _others: tuple[OtherCluster, ...] = field(default=(), init=False)
     _timer: LoopingCall = field(init=False)
     _attempt: Deferred[None] | None = field(default=None, init=False)
     _jobs: int = field(default=0, init=False)
-    """Unfinished jobs of the thread, including those that have timed out."""
+    """The number of unfinished jobs in ``thread``, including those that have timed out."""
     _since: float = field(default=0.0, init=False)
-    """Since when the node could make backups."""
+    """The time since which the node has been running and part of a cluster."""
     _not_before: float = field(default=0.0, init=False)
     _backoff: float = field(default=CHECK_SECONDS, init=False)
     _rescan_at: float = field(default=math.inf, init=False)
@@ -100,7 +100,7 @@ class PeriodicBackups:
         )
 
     def _overdue(self) -> str | None:
-        """Say so if the last backup is too old without any failure, as on a very slow disk."""
+        """Return a warning if the last backup is too old, as on a very slow disk, or else None."""
         running = self.context.clock.seconds() - self._since
         age = running if self.last is None else self._wall() - self.last.taken
         if running > GRACE_SECONDS and age > 2 * self.interval + GRACE_SECONDS:
@@ -108,14 +108,16 @@ class PeriodicBackups:
         return None
 
     def _is_due(self) -> bool:
-        if self.last is None or self.last.taken > self._wall():  # the clock was set back
+        # A backup that appears to be from the future means that the clock was set back.
+        if self.last is None or self.last.taken > self._wall():
             return True
         return self.scheduled() > self.last.taken
 
     def scheduled(self) -> float:
-        """Return the last scheduled time of this node, in whole seconds since 1970.
+        """Return this node's most recent scheduled backup time, as a Unix timestamp.
 
-        It is rounded down, as the times of the backups are, so that both can be compared.
+        It is rounded down to whole seconds, like the backups' timestamps, so that they are
+        comparable.
         """
         members = sorted({*self.context.members, self.context.id})
         share = members.index(self.context.id) / len(members)
@@ -128,7 +130,8 @@ class PeriodicBackups:
     def _check(self) -> None:
         cluster = self.context.directory.identity.cluster_id
         now = self.context.clock.seconds()
-        if not cluster or not self.context.directory.state.applied_index:  # it is still joining
+        # The node is still joining a cluster, so there is nothing to back up.
+        if not cluster or not self.context.directory.state.applied_index:
             self._since = now
             return
         self._publish()
@@ -148,30 +151,34 @@ class PeriodicBackups:
             hangs = isinstance(result.value, CancelledError | defer.TimeoutError)
             self._failure = _HANGS if hangs else result.getErrorMessage() or repr(result.value)
             self.context.measures.backup_failures += 1
-            # The node itself refuses only for a short time, as during an election.
+            # A UringError is transient (an election, for example), so retry with exponential
+            # backoff.  Other errors come from the disk, and get the longest delay.
             delay = 2 * self._backoff if isinstance(result.value, UringError) else RETRY_SECONDS
             self._backoff = min(delay, self.interval, RETRY_SECONDS)
             self._not_before = self.context.clock.seconds() + self._backoff
-            self.context.log.error("no backup was made: {reason}", reason=self._failure)
+            self.context.log.error("periodic backup failed: {reason}", reason=self._failure)
         self._publish()
 
     async def _run(self, archive: Archive) -> None:
-        if self._jobs:  # further ones would only queue up behind the one that hangs
+        # An earlier job is still blocked, and new jobs would only queue up behind it.
+        if self._jobs:
             raise ArchiveError(_HANGS)
         kept, others = await self._in_thread(lambda: (archive.kept(), archive.other_clusters()))
         self._note_others(others)
         if self.last is None:
-            # Backups from the future do not count: the clock was wrong.
+            # Ignore backups that are dated in the future, since the clock must have been wrong.
             self.last = max((each for each in kept if each.taken <= self._wall()), default=None)
         if self._is_due():
             await self._back_up(archive)
 
     def _note_others(self, newest: dict[str, Kept]) -> None:
-        """Record the other clusters in the directory, and log those that are new."""
+        """Record which other clusters have backups in the directory, and log newly found ones."""
         context = self.context
-        if context.installing:  # its revision is about to change
+        # The check below needs the revision, which the snapshot is about to change.
+        if context.installing:
             return
-        # Only a restore or a recovery raises the revision to that of the clock.
+        # A restore or a recovery raises the revision to a value derived from the wall clock, and
+        # nothing else does.  So the revision shows whether this cluster has replaced the other one.
         revision = context.state_machine.revision(context.directory.state)
         found = [
             OtherCluster(cluster, kept.name, replaced=revision >= clock_revision(kept.taken))

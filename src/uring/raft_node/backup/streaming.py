@@ -1,4 +1,4 @@
-"""Running backups: each reads the whole state as of one moment while the node serves."""
+"""Streams backups from a running node.  Each reads a point-in-time snapshot of the state."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from uring.utils.batching import batched
 
 CHUNK_BYTES = 256 * 1024
 PIECE_BYTES = 1 << 20
-"""One record can have many MiB, but clients of etcd's API accept only messages of 4 MB."""
+"""The maximum bytes per message.  A record can be far larger, but etcd clients accept only 4 MB."""
 BACKUPS_MAX = 2
-"""Backups that may run at once: each keeps old values on the disk."""
+"""The maximum number of concurrent backups.  Each one pins old values on the disk."""
 PATIENCE_SECONDS = 60.0
-"""A backup whose receiver reads nothing for this time is cancelled."""
+"""The number of seconds after which a backup is cancelled if its receiver reads nothing."""
 
 PieceDone: TypeAlias = Callable[[bytes | UringError], None]
 
@@ -38,7 +38,7 @@ class Backup:
     manifest: Manifest
     _reader: SnapshotReader
     _running: list[Backup]
-    """All running backups of the node."""
+    """The node's list of running backups, from which this backup removes itself when it closes."""
     read_at: float
     """When the receiver last requested a piece."""
     needs_quorum: bool = field(default=True, init=False)
@@ -63,7 +63,7 @@ class Backup:
             )
 
     def _read(self) -> Iterator[bytes]:
-        """Yield the pieces of the file.  Runs in a thread."""
+        """Yield the backup file piece by piece.  Runs in the background thread."""
         checksum = hashlib.sha256()
         size = 0
 
@@ -88,7 +88,8 @@ class Backup:
     def _read_done(self, result: Any, done: PieceDone) -> None:
         self._is_reading = False
         if isinstance(result, Failure):
-            # A snapshot has replaced the state, or the disk failed and the node is about to stop.
+            # The read failed because a Raft snapshot has replaced the state, or because the disk
+            # has failed and the node is about to stop.
             why = result.getErrorMessage()
             result = Unavailable(f"the backup cannot continue; start it again: {why}")
             self._is_over = True
@@ -101,7 +102,7 @@ class Backup:
         self.close()
 
     def close(self) -> None:
-        """Release the old values on the disk.  May be called more than once."""
+        """Release the database snapshot, which pins old values.  Safe to call more than once."""
         self._is_over = True
         if self in self._running and not self._is_reading:
             self._running.remove(self)
@@ -114,7 +115,7 @@ class Backups:
     running: list[Backup] = field(factory=list, init=False)
 
     def begin(self) -> Backup:
-        """Begin a backup of the applied state.  Raises Unavailable."""
+        """Start a backup of the applied state.  Raises Unavailable."""
         context = self.context
         state = self.context.directory.state
         if context.id not in context.members:
@@ -123,7 +124,8 @@ class Backups:
         self.tick(now)
         if len(self.running) >= BACKUPS_MAX:
             raise Unavailable(f"{BACKUPS_MAX} backups are already running; try again later")
-        reader = state.snapshot_reader(ALL_RECORDS)  # a restore would compact the history
+        # Leave out the change history, because a restore would compact it anyway.
+        reader = state.snapshot_reader(ALL_RECORDS)
         manifest = Manifest(
             cluster=context.directory.identity.cluster_id.hex(),
             node=context.id,
@@ -146,12 +148,12 @@ class Backups:
                 call_back(backup.on_abort)
 
     def quorum_lost(self, problem: UringError) -> None:
-        """End the backups whose token may have been removed meanwhile."""
+        """Fail the backups that need a quorum or a token, which may have been revoked unnoticed."""
         for backup in list(self.running):
             if backup.needs_quorum or self.context.access.required:
                 backup.end(problem)
 
     def end_all(self, problem: UringError) -> None:
-        """Pass ``problem`` to all receivers."""
+        """Fail all running backups with ``problem``."""
         for backup in list(self.running):
             backup.end(problem)

@@ -1,4 +1,4 @@
-"""Work that a node does by itself: it ends leases, compacts, and keeps disk space free.
+"""A node's background work: expiring leases, compaction, and keeping disk space free.
 
 Start with ``lease_expiry.py`` for leases, and with ``log_compaction.py`` for the disk.
 """

@@ -1,9 +1,11 @@
-"""The disk reserve and the quota: commands that may grow the state are refused if space is short.
+"""Enforces the disk reserve and the quota, by refusing commands that may grow the state.
 
-LevelDB may lose later writes after one has failed for lack of space, so the first failed write ends
-the process (docs/internals/disk.md).  Below the reserve the log is still written, and commands
-that free space are still accepted.  Every node checks its own disk; the others learn of it from the
-health reports, because no node may accept what the leader's disk cannot store.
+After a write has failed on a full disk, LevelDB may lose later writes, so the first failed write
+makes the process exit (docs/internals/disk.md).  The reserve keeps the node away from that point.
+Below the reserve, the log is still written, and commands that free space are still accepted.
+
+Every node checks its own disk and publishes the result in its health report, because a follower
+must not accept data that the leader's disk cannot store.
 """
 
 from __future__ import annotations
@@ -23,17 +25,18 @@ from uring.raft_node.store.records import DATA
 
 CHECK_SECONDS = 1.0
 CLEAR_FACTOR = 1.1
-"""Writes resume when the free space and the size of the data are this factor within the limits."""
+"""Hysteresis: writes resume once the free space and data size clear their limits by this factor."""
 
 
 OWNERSHIP_BYTES_MAX = 1024
 
 
 def grows(command: Command | Op, state: Readable) -> bool:
-    """Tell whether ``command`` may make the state larger.
+    """Return whether ``command`` may grow the state, and must be refused when space is low.
 
-    Tokens and rings are small, and removing one of their elements stores the others again.  The
-    owners of partitions are small, too, and work would stop if they could not change.
+    Changes to tokens and hash rings are always allowed: they are small, and removing one element
+    rewrites the others.  Changes to partition owners are also small, and workers would stall
+    without them.
     """
     if isinstance(command, Once):
         command = command.command
@@ -47,7 +50,7 @@ def grows(command: Command | Op, state: Readable) -> bool:
 
 
 def _updates_ownership(put: Put, state: Readable) -> bool:
-    """Tell whether ``put`` may be one by which a worker releases a partition."""
+    """Return whether ``put`` may be a worker's update that releases a partition."""
     is_small = len(put.value or b"") <= OWNERSHIP_BYTES_MAX
     return bool(is_small and kind_of(put.key[1:]) == "owner" and state.get(put.key))
 
@@ -56,9 +59,9 @@ def _updates_ownership(put: Put, state: Readable) -> bool:
 class DiskSpace:
     context: Context
     _release: Callable[[int], None]
-    """Releases the space of deleted keys if the history has grown by the given number of bytes."""
+    """Reclaims the space of deleted keys, if the history has grown by the given number of bytes."""
     low: set[int] = field(factory=set, init=False)
-    """The nodes whose disks are low."""
+    """The IDs of the nodes that are low on disk space or over their quota."""
     _next: float = field(default=0.0, init=False)
 
     def tick(self, now: float) -> None:
@@ -75,12 +78,12 @@ class DiskSpace:
             self.context.log.error("{problem}", problem=problem)
             faults["space"] = problem
         else:
-            self.context.log.warn("there is space for new data again")
+            self.context.log.warn("enough space is available again: new data is accepted")
             del faults["space"]
         self.reported(self.context.id, bool(problem))
 
     def _check_reserve(self, factor: float) -> str:
-        """If the disk is nearly full, release space and return the problem."""
+        """If the disk is nearly full, reclaim space and describe the problem.  Else return ""."""
         reserve = self.context.settings.disk_reserve
         if not reserve or self.context.facts()["disk_free"] >= reserve * factor:
             return ""
@@ -88,7 +91,7 @@ class DiskSpace:
         return "the disk has less than its reserve left: new data is rejected"
 
     def _check_quota(self, factor: float) -> str:
-        """If the keys exceed the quota, release space and return the problem."""
+        """If the keys exceed the quota, reclaim space and describe the problem.  Else return ""."""
         quota = self.context.settings.quota
         database = self.context.directory.state.database
         sizes = (database.size(DATA + each, DATA + after(each)) for each in (CLIENT, SYSTEM))
@@ -101,7 +104,7 @@ class DiskSpace:
         (self.low.add if is_low else self.low.discard)(node_id)
 
     def refusal(self, command: Command, leader: int) -> DiskFull | None:
-        """Return why ``command`` is not accepted while ``leader`` leads, or None."""
+        """Return an error if this node or ``leader`` lacks the space for ``command``, or None."""
         own = self.context.id
         if self.low.isdisjoint((own, leader)) or not grows(command, self.context.directory.state):
             return None

@@ -1,7 +1,8 @@
-"""Compaction of the history, which the leader proposes.
+"""Compaction of the change history, which the leader proposes.
 
-A change is dropped when it is neither among the newest ones nor younger than ``history_seconds``.
-It is dropped earlier if the history exceeds a limit of the operator, or the cap.
+A change is dropped once it is older than ``history_seconds`` and is not among the newest changes.
+It is dropped earlier if the history exceeds a configured limit or the size cap.  The floor is the
+revision up to which the history has been compacted.
 """
 
 from __future__ import annotations
@@ -25,21 +26,23 @@ from uring.raft_node.requests.queries import QueryRunner
 from uring.raft_node.settings import HISTORY_CAP_BYTES
 
 NEWEST_REVISIONS, NEWEST_BYTES = 100_000, 64 << 20
-"""The changes that are kept at any age, unless the operator has given other numbers."""
+"""The default amount of recent history that is kept regardless of its age."""
 DISK_SHARE = 0.5
-"""The cap is at most this share of the free space above the reserve, on the fullest disk.  The
-space of compacted changes is released only later, and a snapshot needs space, too."""
+"""The largest share of the fullest member's free space (above its reserve) for the history.
+
+The rest is headroom: compaction frees space only after a delay, and snapshots need space too.
+"""
 DISK_CHECK_SECONDS = 1.0
 SAMPLES = 60
-"""The number of times within ``history_seconds`` at which the revision is noted."""
+"""How many times per ``history_seconds`` the current revision is sampled."""
 WARNING_SECONDS = 600.0
 
 
 @define
 class RevisionTimes:
-    """When this node had which revision.  The replicated state has no times.
+    """Samples the revision over time, because the replicated state contains no timestamps.
 
-    All revisions that a node finds at its start count as new.
+    All revisions that exist when the node starts are treated as new.
     """
 
     age: float
@@ -57,14 +60,14 @@ class RevisionTimes:
 
 @frozen
 class Retention:
-    """The extent of the history at one moment."""
+    """The rules for how much history to keep, evaluated at one moment."""
 
     newest: tuple[int, int]
-    """The number of revisions and of bytes that are kept at any age."""
+    """The (revisions, bytes) of recent history that are kept regardless of their age."""
     limits: tuple[int, int]
-    """The same numbers at the most."""
+    """The maximum (revisions, bytes) of history to keep."""
     old: int
-    """Later revisions are kept within the limits."""
+    """The newest revision that is old enough to drop.  Later ones are kept, within ``limits``."""
 
     def is_exceeded(self, floor: int, revisions: int, size: int) -> bool:
         most_revisions, most_bytes = self.newest if self.old > floor else self.limits
@@ -83,11 +86,11 @@ class HistoryCompaction:
     queries: QueryRunner
     submit: Callable[[Sequence[Compact], Done], None]
     spare_bytes: Callable[[], float]
-    """Returns the least free space above the reserve that any member has."""
+    """Returns the free bytes above the reserve on the member with the least space."""
     _times: RevisionTimes = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _before: tuple[int, int] = field(default=(0, 0), init=False)
-    """The newest floor that was computed, and the size of the records before it."""
+    """The most recently computed floor, and the size in bytes of the records before it."""
     _disk_cap: int = field(default=maxsize, init=False)
     _disk_checked: float = field(default=-math.inf, init=False)
     _warned: float = field(default=-math.inf, init=False)
@@ -96,7 +99,7 @@ class HistoryCompaction:
         self._times = RevisionTimes(self.context.settings.history_seconds)
 
     def tick(self, is_leading: bool) -> None:
-        """Note the revision.  As the leader, propose a compaction if one is due."""
+        """Sample the current revision.  On the leader, also propose a compaction if one is due."""
         context = self.context
         state = self.context.directory.state
         if context.installing:
@@ -133,7 +136,8 @@ class HistoryCompaction:
         )
 
     def _propose(self, floor: int, retention: Retention, result: Any) -> None:
-        if isinstance(result, Failure):  # the state was replaced meanwhile, or its disk failed
+        # The read failed because a snapshot has replaced the state, or the disk has failed.
+        if isinstance(result, Failure):
             self._is_busy = False
             return
         self._before = result
@@ -145,7 +149,7 @@ class HistoryCompaction:
         self.submit([Compact(result[0])], self._proposed)
 
     def _warn_of_cap(self, cap: int, dropped: int) -> None:
-        """Warn if the cap, and not a limit of the operator, has cut the history short."""
+        """Warn if the size cap, rather than a configured limit, forces out recent revisions."""
         context = self.context
         now = self.context.clock.seconds()
         if context.installing or cap == context.settings.history_bytes:
@@ -165,4 +169,4 @@ class HistoryCompaction:
         )
 
     def _proposed(self, results: Sequence[Any]) -> None:
-        self._is_busy = False  # if the proposal has failed, the next tick repeats it
+        self._is_busy = False  # If the proposal has failed, the next tick retries it.

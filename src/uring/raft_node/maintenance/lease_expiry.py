@@ -1,8 +1,8 @@
-"""Expiry of leases: the leader measures their time, and proposes to end those that are over.
+"""Lease expiry: the leader tracks each lease's deadline, and proposes to expire overdue leases.
 
-A lease never ends early.  A new leader gives each lease its whole time again, a renewal counts from
-the moment when it is confirmed or applied here, and the time during which this process was
-suspended does not count, because renewals may have been waiting in its sockets.
+A lease never expires early.  A new leader gives each lease its full TTL again.  A renewal counts
+from the moment when the leader confirms or applies it.  Time during which the process was suspended
+does not count, because renewals may have been waiting in its sockets.
 """
 
 from __future__ import annotations
@@ -19,57 +19,62 @@ from uring.core.keyspace.commands import Expire, ExpireInTerm, Lease
 from uring.core.keyspace.leases import term_of_ends
 
 READ_EACH_TICK = 2_000
-"""Leases that a new leader reads per tick, which takes some milliseconds."""
+"""The number of leases that a new leader loads per tick, which takes a few milliseconds."""
 EXPIRE_EACH_TICK = 150
-"""Leases that may end per tick, which takes some 10 ms."""
+"""The maximum number of leases to expire per tick, which takes about 10 ms."""
 VISITED_EACH_TICK = 5000
-"""Entries of the heap that are taken per tick.  All can be void after many leases have ended."""
+"""The maximum number of heap entries to pop per tick.  After many leases end, all may be stale."""
 KEYS_EACH_TICK = 1000
-"""No further lease ends in a tick when the others have so many keys.  The budget of a log entry
-limits their size."""
+"""Stop expiring leases for this tick once the chosen ones have this many keys in total.
+
+The keys' size needs no limit here, because each log entry has a work budget.
+"""
 REPEAT_SECONDS = 1.0
-"""Seconds after which an expiry without effect is proposed again."""
+"""The seconds after which an expiry is proposed again if it has not been applied."""
 
 
 class _Measured(Struct, frozen=True, gc=False):
     lease: Lease
     deadline: float
     is_over: bool
-    """Whether its end is proposed or has begun.  Only a renewal in the log can undo a proposal."""
+    """Whether the lease's expiry has been proposed or its keys are being deleted.
+
+    Once an expiry is proposed, only a renewal that goes through the log can save the lease.
+    """
 
 
 @define(eq=False)
 class LeaseExpiry:
     read: Callable[[int, int], list[Lease]]
-    """``read(after, count)`` returns the next leases with ids greater than ``after``, ascending."""
+    """``read(after, count)`` returns up to ``count`` leases with IDs above ``after``, ascending."""
     submit: Callable[[Sequence[Expire], Done], None]
     step: float
-    """The most seconds that one tick may count for."""
+    """The most seconds that one tick may add to the lease clock, so that a pause does not count."""
     count_keys: Callable[[int], int] = lambda lease: 0
     has_room: Callable[[], bool] = lambda: True
-    """Tells whether the store has written the earlier changes."""
+    """Returns whether the store has kept up with writing earlier changes."""
     cluster_version: Callable[[], int] = lambda: 1
     _term: int = field(default=0, init=False)
-    """The term in which this node leads, or 0."""
+    """The term in which this node is the leader, or 0 if it is not the leader."""
     _now: float = field(default=0.0, init=False)
-    """The seconds that this node has led."""
+    """The lease clock: the number of seconds that this node has spent as the leader."""
     _known: dict[int, _Measured] = field(factory=dict, init=False)
     _due: list[tuple[float, int]] = field(factory=list, init=False)
-    """A heap of (deadline, lease).  Entries with another deadline than in ``_known`` are void."""
+    """A heap of (deadline, lease ID).  An entry is stale if ``_known`` has a different deadline."""
     _read_to: int | None = field(default=None, init=False)
-    """The last lease that a new leader has read; None after the last one."""
+    """The ID of the last lease that a new leader has loaded, or None once all are loaded."""
     _paused_until: float = field(default=0.0, init=False)
-    """While many keys are being deleted: when to stop waiting for that."""
+    """The time until which expiries are paused, while the previous ones delete their keys."""
     _room_until: float = field(default=0.0, init=False)
-    """When to stop waiting for the store after that."""
+    """The time until which further expiries wait for the store to catch up with its writes."""
 
     @property
     def measured(self) -> int:
-        """The number of leases that are measured here; 0 on a follower."""
+        """The number of leases whose deadlines this node tracks.  It is 0 on a follower."""
         return len(self._known)
 
     def seconds_left(self, lease: int) -> float | None:
-        """Return the remaining time of a lease, None if it is not measured (yet)."""
+        """Return a lease's remaining seconds, or None if this node is not tracking it (yet)."""
         known = self._known.get(lease)
         return None if known is None else max(0.0, known.deadline - self.step - self._now)
 
@@ -79,7 +84,7 @@ class LeaseExpiry:
                 self._measure(lease)
 
     def renew(self, lease: int, term: int) -> int:
-        """As the leader of ``term``, renew a lease.  Return its length, or 0 if that is refused."""
+        """Renew a lease as the leader of ``term``.  Return its TTL in ms, or 0 if it is refused."""
         known = self._known.get(lease)
         if known is None or known.is_over or term != self._term:
             return 0
@@ -87,7 +92,7 @@ class LeaseExpiry:
         return known.lease.ttl_ms
 
     def tick(self, term: int, elapsed: float) -> None:
-        """Advance the lease clock by ``elapsed`` seconds.  ``term`` is 0 unless this node leads."""
+        """Advance the lease clock by ``elapsed`` seconds.  ``term`` is 0 on a non-leader."""
         if term != self._term:
             self._term = term
             self._known.clear()
@@ -112,12 +117,14 @@ class LeaseExpiry:
         if not (lease.alive or lease.is_ending):
             self._known.pop(lease.id, None)
             return
-        # ``_now`` is the time of the last tick, and the next one counts what has passed since.
+        # ``_now`` is the time of the last tick.  The next tick also counts the time between then
+        # and now, so add one step to keep the lease from expiring early.
         deadline = self._now + self.step + lease.ttl_ms / 1000
         if lease.is_ending:
             deadline = self._now
         self._put(lease, deadline, is_over=lease.is_ending)
-        if len(self._due) > 2 * len(self._known) + 64:  # mostly void entries
+        # Rebuild the heap when most of its entries are stale.
+        if len(self._due) > 2 * len(self._known) + 64:
             self._due = [(each.deadline, each.lease.id) for each in self._known.values()]
             heapify(self._due)
 
@@ -140,14 +147,15 @@ class LeaseExpiry:
             known = self._known.get(lease)
             if known is None or known.deadline != deadline:
                 continue
-            # The lease is removed when the expiry is applied, and until then proposed again.
+            # Keep the lease until the expiry is applied, so that a lost proposal is retried.
             self._put(known.lease, self._now + REPEAT_SECONDS, is_over=True)
             renewals = known.lease.renewals
             expired.append(ExpireInTerm(lease, renewals, term) if term else Expire(lease, renewals))
             keys += self.count_keys(lease)
         if not expired:
             return
-        # Expiries that wait in the log would delay the writes of all clients.
+        # Pause until these keys are deleted.  A backlog of expiries in the log would delay all
+        # clients' writes.
         if keys:
             self._paused_until = self._now + REPEAT_SECONDS
         self.submit(expired, partial(self._resume, self._now))
@@ -156,9 +164,9 @@ class LeaseExpiry:
         return bool(self._due) and self._due[0][0] <= self._now
 
     def _resume(self, began: float, results: object) -> None:
-        """Continue after an expiry.  If more leases are due, first rest as long as it took.
+        """Resume after a batch of expiries.  If more are due, first pause as long as it took.
 
-        The other half of the time is for clients, and for a follower that catches up.
+        This leaves half of the time for clients, and for a follower that is catching up.
         """
         self._paused_until = 0.0
         if self._is_due():

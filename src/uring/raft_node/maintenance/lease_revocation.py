@@ -1,6 +1,7 @@
-"""Answers to revocations of large leases, whose keys the leader deletes in parts.
+"""Delays the response to a lease revocation until all of the lease's keys are deleted.
 
-A client that has revoked a lease expects its keys to be gone, so its answer waits for the last one.
+The leader deletes a large lease's keys in several steps, but a client that has revoked a lease
+expects its keys to be gone.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class _Waiting:
     results: Sequence[Any]
     done: Done
     keys: int
-    """The keys that were left when the deadline was set."""
+    """The number of keys that remained when the deadline was last set."""
     deadline: float
 
 
@@ -31,11 +32,11 @@ class LeaseEndings:
     state: Readable
     seconds: Callable[[], float]
     timeout: float
-    """The seconds that an answer waits while no key is deleted."""
+    """The seconds without any key being deleted after which the client gets OutcomeUnknown."""
     _waiting: list[_Waiting] = field(factory=list, init=False)
 
     def after_last_key(self, done: Done) -> Done:
-        """Return a callback that calls ``done`` when the leases in its results have no keys."""
+        """Wrap ``done``, so that it is called only once the revoked leases have no keys left."""
 
         def answer(results: Sequence[Any]) -> None:
             if keys := sum(map(self._keys_left, results)):
@@ -62,7 +63,7 @@ class LeaseEndings:
                 self._answer(each, self._keys_left)
 
     def stop(self) -> None:
-        """Answer all requests, without reading the state, which may have failed."""
+        """Complete all waiting requests without reading the state, as the store may have failed."""
         waiting, self._waiting = self._waiting, []
         for each in waiting:
             self._answer(each, lambda result: type(result) is Lease and result.is_ending)

@@ -1,6 +1,7 @@
-"""The times when leases were granted and locks were released, as this node saw them.
+"""Records when this node saw leases being granted and locks being released.
 
-The replicated state has no times.  These are only shown to people.
+The replicated state contains no timestamps, so these times are local to the node, and only for
+display.
 """
 
 from __future__ import annotations
@@ -17,16 +18,16 @@ from uring.core.keyspace.leases import GRANTS
 from uring.core.recipes.locks import split_key
 
 LOCKS_MAX = 10_000
-"""The number of locks with known releases.  The oldest release is dropped first."""
+"""The maximum number of locks whose releases are remembered.  The oldest is evicted first."""
 RELEASES_MAX = 8
-"""Known releases per lock: that of its last holder, and those of some that stopped waiting."""
+"""The releases to remember per lock: the last holder's, and some by waiters that gave up."""
 
 Rank = tuple[int, int]
-"""The order of leases: the number of the grant, 0 if this node has not seen it, and the ID."""
+"""A lease's sort key: (grant sequence number, ID).  The number is 0 if the grant was not seen."""
 
 
 class Since(Struct, frozen=True):
-    """The time of an event; if not ``is_exact``, it may have been earlier."""
+    """The time of an event.  If ``is_exact`` is False, the event may have happened earlier."""
 
     at: float
     is_exact: bool
@@ -34,18 +35,18 @@ class Since(Struct, frozen=True):
 
 @define
 class LeaseTimes:
-    """Times of leases and locks, in seconds of the node's clock."""
+    """The times of lease and lock events, in seconds on the node's clock."""
 
     _known_from: float
-    """Leases without a known time existed at this time."""
+    """When recording started.  A lease without a recorded grant already existed at this time."""
     _granted: dict[int, Since] = field(factory=dict, init=False)
     _renewed: dict[int, float] = field(factory=dict, init=False)
-    """The times of the last renewals."""
+    """The time of each lease's last renewal, by lease ID."""
     _numbers: dict[int, int] = field(factory=dict, init=False)
-    """The numbers of the grants.  IDs have no order, because clients can choose them."""
+    """The sequence number of each lease's grant.  IDs give no order, as clients can choose them."""
     _counter: Iterator[int] = field(factory=lambda: count(1), init=False)
     _released: dict[bytes, list[tuple[Rank, Since]]] = field(factory=dict, init=False)
-    """By lock: the ended leases that held it or waited for it, in the order of their ranks."""
+    """For each lock: the rank and end time of leases that held or awaited it, sorted by rank."""
 
     def reset(self, now: float) -> None:
         self._known_from = now
@@ -57,7 +58,7 @@ class LeaseTimes:
     def applied(
         self, now: float, is_current: bool, leases: Iterable[Lease], events: Iterable[Event]
     ) -> None:
-        """Record the leases of one entry, which may be old unless ``is_current``."""
+        """Record the lease changes of one entry.  The times are exact only if ``is_current``."""
         since = Since(now, is_current)
         ended: dict[int, Rank] = {}
         for lease in leases:
@@ -76,7 +77,8 @@ class LeaseTimes:
                 self._release(found[0], ended[found[1]], since)
 
     def _release(self, lock: bytes, rank: Rank, since: Since) -> None:
-        # A lease that waits for a later one waits for this one, too.
+        # Drop the earlier releases by higher-ranked leases.  Any lease that was queued behind them
+        # was also queued behind this one, so this release supersedes them.
         known = [each for each in self._released.pop(lock, ()) if each[0] < rank]
         self._released[lock] = [*known, (rank, since)][-RELEASES_MAX:]
         if len(self._released) > LOCKS_MAX:
@@ -90,5 +92,5 @@ class LeaseTimes:
         return max([granted, *before], key=lambda since: since.at)
 
     def renewed(self, lease: int) -> float:
-        """Return when ``lease`` was renewed or, if it never was, granted."""
+        """Return when ``lease`` was last renewed, or when it was granted if it never was."""
         return self._renewed.get(lease) or self.since(lease).at

@@ -1,7 +1,8 @@
-"""Writing the state to the database, flushing the database, and compacting the log.
+"""Decides when to write the state to the database, flush the database, and compact the log.
 
-A flush makes the state durable, so the log needs only the entries that followers may still request,
-and the journal can be overwritten.
+A flush makes the state durable.  After it, the log needs only the entries that followers may still
+request, and the journal (the write-ahead file) can be overwritten.  The state machine's work is
+counted in steps.
 """
 
 from __future__ import annotations
@@ -20,24 +21,35 @@ from uring.raft_node.store.log import STORED_BYTES
 from uring.raft_node.store.records import ENTRY, ENTRY_END
 
 HELD_BYTES = 1 << 30
-"""The size of the log in the database above which a flush does not keep the entries that followers
-need after the snapshots that they are receiving."""
+"""The log size, in bytes, above which entries are not kept for followers receiving a snapshot."""
 REPLAY_STEPS = 300_000
-"""The work of the state machine after which the database is flushed.  A node that is killed must
-repeat it before it serves again, which takes some seconds."""
+"""The state machine work, in steps, that triggers a database flush.
+
+A node that is killed must replay this much work before it serves again, which takes a few seconds.
+"""
 PAUSE_SECONDS, PAUSE_STEPS = 1.0, 100
-"""A load has ended if the state machine does less than this work in this time."""
+"""The node counts as idle if its state machine does fewer than PAUSE_STEPS in PAUSE_SECONDS."""
 RESTED_STEPS = 40_000
-"""The work from which the database is flushed at the end of a load.  Applying it again takes about
-a second.  Less is not worth a flush, after which LevelDB merges tables."""
+"""The minimum unflushed work, in steps, for which an idle node flushes the database.
+
+Replaying this much takes about a second.  Less is not worth a flush, which makes LevelDB compact
+its tables.
+"""
 MERGE_CHECKS = 30
-"""How often the files that LevelDB has merged are freed after a flush, once in PAUSE_SECONDS."""
+"""How many times after a flush to free the files that LevelDB has compacted,
+PAUSE_SECONDS apart."""
 CLIENTS_FIRST_SECONDS = 0.05
-"""The changes of a heavy entry are written this much later.  The thread takes the interpreter from
-the reactor, which should first answer the clients that have waited."""
+"""The delay, in seconds, before writing the changes of an expensive entry.
+
+The writer thread competes with the reactor for the GIL, so let the reactor first respond to the
+clients that the entry has kept waiting.
+"""
 THROTTLE_SECONDS = 8.0
-"""Writes to the last quarter of the journal are delayed, so that it lasts at least this long.  A
-flush can wait for seconds while LevelDB merges tables, and a full journal would stop all writes."""
+"""The minimum number of seconds that the last quarter of the journal must last.
+
+Writes are throttled to that rate.  A flush can block for seconds while LevelDB compacts its tables,
+and a full journal would stop all writes.
+"""
 
 
 @define(eq=False)
@@ -48,22 +60,22 @@ class Compaction:
     _delayed_write: IDelayedCall | None = field(default=None, init=False)
     _is_busy: bool = field(default=False, init=False)
     _flushed_steps: int = field(default=0, init=False)
-    """The work of the state machine when the last flush began."""
+    """The state machine's step count when the last flush started."""
     _checked: tuple[float, int] = field(default=(0.0, 0), init=False)
-    """The time and the work of the state machine when the load was last checked."""
+    """The time and the state machine's step count at the last check for idleness."""
     _merge_checks: int = field(default=0, init=False)
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
-    """Callbacks for the end of the next flush."""
+    """Callbacks to run when the next flush has finished."""
     _released: tuple[int, int] | None = field(default=None, init=False)
-    """The floor of the history, and a measure of its size, when space was last released."""
+    """The history's floor and its coarse size when disk space was last reclaimed."""
     _is_merging: bool = field(default=False, init=False)
     _throttled: tuple[int, float] | None = field(default=None, init=False)
-    """The used bytes of the journal and the time when it was first found nearly full."""
+    """The journal's used bytes and the time when throttling started; None if not throttled."""
 
     def start_if_needed(self, is_heavy: bool = False) -> None:
-        """Write the state if much is in memory, and flush the database if the journal is long.
+        """Write pending changes if many are in memory, and flush the database if a limit is hit.
 
-        ``is_heavy`` tells that clients have just waited for a heavy entry.
+        ``is_heavy`` means that clients have just been kept waiting by an expensive entry.
         """
         context = self.context
         log = context.directory.log
@@ -80,7 +92,7 @@ class Compaction:
             self.flush()
 
     def tick(self, now: float) -> None:
-        """Flush the database at the end of a load, so that a later restart is short."""
+        """Flush the database when the node becomes idle, so that a later restart is fast."""
         checked_at, before = self._checked
         if now - checked_at >= PAUSE_SECONDS:
             steps = self.context.state_machine.work.steps
@@ -98,7 +110,10 @@ class Compaction:
         context.runner.run_in_thread(context.background, job, failed, job.done)
 
     def _write_if_needed(self, is_heavy: bool = False) -> None:
-        """Write the pending changes, not in the background thread, where a flush takes seconds."""
+        """Write the pending changes to the database, if enough have accumulated.
+
+        This uses the reader thread, because a flush can occupy the background thread for seconds.
+        """
         context = self.context
         state = self.context.directory.state
         if self._is_writing or context.installing or not (state.wants_write or state.is_behind):
@@ -110,7 +125,8 @@ class Compaction:
             job.done()
             self._is_writing = False
             self._write_if_needed()
-            context.schedule_turn()  # committed entries wait while the state is behind
+            # Resume applying committed entries, which pauses while the store is behind.
+            context.schedule_turn()
 
         def begin() -> None:
             if context.runner.is_running:
@@ -127,7 +143,7 @@ class Compaction:
             self._delayed_write.cancel()
 
     def flush_if_nearly_full(self) -> None:
-        """Before a write of the log: begin or end the throttling, and flush while it lasts."""
+        """Throttle and flush while the journal is over 3/4 full.  Called before each log write."""
         journal = self.context.directory.log.journal
         if journal.used <= 3 * (journal.file.size // 4):
             self._throttled = None
@@ -138,7 +154,7 @@ class Compaction:
         self.flush()
 
     def is_throttled(self) -> bool:
-        """Tell whether the next write of the log must wait.  Ask again at every turn."""
+        """Return whether the next log write must wait.  The Raft loop polls this on every run."""
         if self._throttled is None:
             return False
         journal = self.context.directory.log.journal
@@ -164,7 +180,9 @@ class Compaction:
             self._is_busy = False
             self._merge_checks = MERGE_CHECKS
             if self._waiting:
-                self.flush()  # before other long jobs, as the log may wait for it
+                # Start the next flush before other long jobs, because log writes may be waiting for
+                # it.
+                self.flush()
             self._delete_old_changes()
             for callback in waiting:
                 callback()
@@ -177,10 +195,11 @@ class Compaction:
         )
 
     def release_space(self, share: int) -> None:
-        """Release the space of deleted keys and old changes at once, because space is short.
+        """Immediately reclaim the space of deleted keys and old changes, because space is low.
 
-        This reads the whole state, and writes much of it again.  So it is repeated only when the
-        history was compacted, or has grown by ``share`` bytes, which includes deleted keys.
+        This reads the whole state and rewrites much of it.  It therefore runs again only after the
+        history has been compacted, or has grown by ``share`` bytes.  Deleting keys also grows the
+        history.
         """
         state = self.context.directory.state
         changed = floor(state), present(state)[1] // share
@@ -189,7 +208,7 @@ class Compaction:
             self.flush(partial(self._merge, state.merge()))
 
     def _merge(self, jobs: Iterator[Job]) -> None:
-        """Run one job after the other, so that a flush never has to wait for all of them."""
+        """Submit the jobs one at a time, so that a flush never has to wait for all of them."""
         context = self.context
         job = None if context.installing else next(jobs, None)
         self._is_merging = job is not None
@@ -202,7 +221,7 @@ class Compaction:
             )
 
     def _delete_old_changes(self) -> None:
-        """Delete all changes that were compacted, also those that were left by a crash."""
+        """Delete the compacted changes from the database, including any left behind by a crash."""
         context = self.context
         state = self.context.directory.state
         if not context.installing:
@@ -216,7 +235,8 @@ class Compaction:
         context = self.context
         log = context.directory.log
         state = context.directory.state
-        # The state may be ahead of the Raft core, which still reads the entries in between.
+        # The state may have applied more entries than the Raft core knows of.  The core still reads
+        # those entries, so they must stay in the log.
         applied = min(state.applied_index, context.raft.applied)
         boundary = max(0, applied - context.settings.trailing_entries)
         stored = min(applied, max(boundary, log.trailing(STORED_BYTES)))

@@ -1,6 +1,7 @@
-"""Replacing a damaged value of the tokens, which a node of release 0.1.0 may have accepted.
+"""Repairs a corrupt value of the access tokens, which a 0.1.0 node may have accepted.
 
-The tokens before that value stay valid, but only the history has them, and it will be compacted.
+The tokens from before the corrupt write stay valid, but they exist only in the change history.  The
+leader writes them back before the history is compacted.
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ class TokenRepair:
             if access.is_locked:
                 log.error("nobody has access: {problem}", problem=DAMAGED)
             else:
-                log.warn("a client has overwritten the tokens; the earlier ones stay valid")
+                log.warn("a client overwrote the access tokens; the previous tokens remain valid")
         if is_leading and not (self._is_busy or access.is_locked):
             self._is_busy = True
             self.submit([access.repair()], self._done)
 
     def _done(self, results: object) -> None:
-        self._is_busy = False  # if the proposal has failed, the next tick repeats it
+        self._is_busy = False  # If the proposal has failed, the next tick retries it.

@@ -1,4 +1,4 @@
-"""The members of the cluster: who they are, which nodes may connect, and how they change.
+"""Cluster membership: who the members are, which nodes may connect, and membership changes.
 
-Start with ``membership.py``, which adds and removes members, and transfers the leadership.
+Start with ``membership.py``, which adds and removes members, and transfers leadership.
 """

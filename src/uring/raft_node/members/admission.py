@@ -1,4 +1,8 @@
-"""Admission of nodes: which nodes may connect, and what they said when they did."""
+"""Decides which nodes may connect, and records their hellos (the connection handshakes).
+
+An instance ID identifies a data directory.  It tells a member apart from a node that has the same
+node ID but a different disk.
+"""
 
 from __future__ import annotations
 
@@ -26,29 +30,35 @@ class Admission:
     cluster_version: ClusterVersion
     clusters: dict[int, bytes] = field(factory=dict, init=False)
     announced: dict[int, MemberRecord] = field(factory=dict, init=False)
-    """Addresses and instances of nodes, from their hellos or from other members.  An instance may
-    be out of date."""
+    """Each known node's address and instance ID, from its hello or relayed by another member.
+
+    The instance ID may be out of date.
+    """
     _recorded: dict[int, MemberRecord] = field(factory=dict, init=False)
-    """The last record of each member in the log, also if it was removed since."""
+    """The latest record in the log for each member, including members that have been removed."""
     unproven: set[int] = field(factory=set, init=False)
-    """Connected members whose data directory is not the one in the log.  Their votes and
-    acknowledgements do not count."""
+    """The IDs of connected members whose instance ID differs from the one in the log.
+
+    Their votes and acknowledgements are ignored.
+    """
 
     def __attrs_post_init__(self) -> None:
         self.load()
 
     def load(self) -> None:
-        """Read the members from the state, at the start and after a snapshot."""
+        """Load the members from the state, at startup and after a snapshot is installed."""
         lines = self.context.directory.state.member_addresses
         self.context.members = {node_id: load_member(line) for node_id, line in lines.items()}
         self.check_connections()
 
     def check(self, hello: Hello) -> HelloRefused | None:
-        """Return why a node is refused, or None.
+        """Return the reason to refuse a node's connection, or None to accept it.
 
-        A member that has lost its disk could vote twice in a term, so its new instance is refused.
-        A node that has applied more of the log than this one may have been removed and added again
-        meanwhile.  It is accepted, as this node may need its entries, but :attr:`unproven`.
+        A member that has lost its disk could vote twice in one term, so a member with a new
+        instance ID is refused.  The exception is a node that has applied more of the log than this
+        one: it may have been removed and added again in entries that this node has not seen.  This
+        node may need those entries, so it accepts the connection, but marks the peer as
+        :attr:`unproven`.
         """
         ours = self.context.directory.identity
         if ours.cluster_id and hello.cluster_id and hello.cluster_id != ours.cluster_id:
@@ -70,7 +80,8 @@ class Admission:
             return None
         if hello.applied > self.context.directory.state.applied_index:
             return None
-        self._note(hello)  # its address is needed if it is removed and added again
+        # Remember the refused node's address, which is needed to remove it and add it again.
+        self._note(hello)
         return HelloRefused(code="instance", reason=other_data_directory(hello.node_id))
 
     def on_hello(self, hello: Hello) -> None:
@@ -81,17 +92,19 @@ class Admission:
         self._note(hello)
 
     def check_connections(self) -> None:
-        """Compare this node and the connected ones with the members that the log records now.
+        """Recheck this node and its connections against the current membership.
 
-        This node may campaign only if the log records its own data directory.  Connections that
-        would be refused are closed.  This must run after a configuration change is applied, before
-        another message is stepped.
+        This node may campaign only if the log records its own instance ID.  Connections that would
+        now be refused are closed.  This must run after each configuration change is applied, before
+        the Raft core receives another message.
         """
         context = self.context
         members = self.context.members
         for node_id, member in members.items():
             if self.announced.get(node_id) == self._recorded.get(node_id):
-                self.announced[node_id] = member  # not newer than the log
+                # No announcement is newer than the log's previous record, so adopt the log's
+                # current one.
+                self.announced[node_id] = member
         self._recorded.update(members)
         own = members.get(context.id)
         identity = context.directory.identity
@@ -106,7 +119,7 @@ class Admission:
                 context.mesh.renew(node_id)
 
     def connected(self, node_id: int) -> MemberRecord | None:
-        """Return the present address and instance of this node or of a connected one."""
+        """Return the current address and instance ID of this node or a connected peer, or None."""
         context = self.context
         if node_id == context.id:
             return MemberRecord(context.settings.address, context.directory.identity.instance_id)
@@ -119,14 +132,14 @@ class Admission:
         return sorted(each.hex() for each in found if each)
 
     def addresses_to_ask(self) -> list[str]:
-        """Return the known addresses of other members, for clients that must ask another node."""
+        """Return the known addresses of other members, to which clients can be redirected."""
         context = self.context
         others = [member.address for each, member in context.members.items() if each != context.id]
         met = context.connected_hellos()
         return others or [met[each].address for each in sorted(met) if self.clusters[each]]
 
     def how_to_join(self) -> str:
-        """Return what to do about this node, which has never been in a cluster."""
+        """Return advice for the operator on how to add this node, which has never joined."""
         context = self.context
         problems = self.context.mesh.problems()
         if any(each["code"] == "instance" and each["by"] == "there" for each in problems):

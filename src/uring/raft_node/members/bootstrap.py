@@ -1,7 +1,7 @@
-"""Founding a cluster with ``--bootstrap``: the peers are asked first whether there is one already.
+"""Founds a cluster with ``--bootstrap``, after checking that no peer already belongs to one.
 
-The flag often stays in a unit file.  If the founder then loses its disk, it would found a second
-cluster beside the first one, and acknowledge writes there.
+Operators often leave the flag in a systemd unit file.  Without the check, a founder that loses its
+disk would found a second cluster next to the first, and acknowledge writes there.
 """
 
 from __future__ import annotations
@@ -33,22 +33,23 @@ from uring.raft_node.raft.types import (
 )
 
 REMINDER_SECONDS = 1.0
-"""After this time the log says which peers do not answer."""
+"""The seconds after which the node logs the peers that it is still waiting for."""
 _FINAL = {
     "id": "is another node with the same --id",
     "instance": "belongs to a cluster in which this node had another data directory",
     "level": "belongs to a cluster that needs a newer program",
 }
-"""Why a peer refuses a hello, by the code of its answer, where waiting would change nothing."""
+"""The hello refusal codes that waiting cannot resolve, with a description of the peer for each."""
 _REMEDIES = {"id": "give one of them another --id", "level": "upgrade uring on this machine"}
-"""For the answers with which joining would fail, too."""
+"""Advice for the refusal codes that would also prevent joining the existing cluster."""
 
 
 def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None:
-    """Make an open, empty data directory the first member of a new cluster; synced on return.
+    """Make an open, empty data directory the first member of a new cluster, and sync it.
 
-    The first entry of the log adds the founder, so that later members learn of it like of all
-    others.  The cluster ID is written last.  After a crash before that, this can be repeated.
+    The first log entry adds the founder, so later members learn about it in the same way as about
+    any other member.  The cluster ID is written last, so it is safe to call this again after a
+    crash.
     """
     identity = directory.identity
     if directory.log.last_index() == 0:
@@ -66,30 +67,30 @@ def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None
 
 @define(eq=False)
 class Bootstrap:
-    """Founds a cluster once every peer refuses connections or knows no cluster.
+    """Founds a cluster once every peer either refuses connections or belongs to no cluster.
 
-    It stops the node if a peer belongs to a cluster.  It waits for a peer that does not answer.
-    Meanwhile the node serves as one that is not a member, and may be added to a cluster.
+    If a peer belongs to a cluster, this node exits.  If a peer does not respond, this node waits
+    for it.  While it waits, it behaves like any non-member, and can be added to a cluster.
 
-    Of several nodes that are started with ``--bootstrap`` and reach each other, the one with the
-    lowest id founds the cluster.  The others stop as soon as they hear of it, before they answer
-    its hello, so that no two of them can take each other for a node without a cluster.
+    If several nodes are started with ``--bootstrap`` and reach each other, the one with the lowest
+    ID founds the cluster.  The others exit as soon as they receive its hello, before they reply, so
+    two would-be founders can never both conclude that the other has no cluster.
     """
 
     node: Context
     admission: Admission
     founded: Callable[[RawNode], None]
-    """See uring.raft_node.node.Node."""
+    """Called with the new Raft core after the cluster is founded; see ``Node.founded``."""
     peers: Sequence[str]
     core: Callable[[], RawNode]
-    """Makes a Raft core from the data directory."""
+    """Creates a Raft core from the data directory."""
     waits_for_all: bool = False
-    """Whether it also waits for peers that refuse connections, whose disks may have a cluster."""
+    """Whether to also wait for peers that refuse connections, as their disks may hold a cluster."""
     peers_option: str = "--peer"
-    """The option that names the peers, for messages."""
+    """The command-line option that listed the peers, for use in error messages."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.bootstrap"))
     _free: set[str] = field(factory=set, init=False)
-    """Addresses whose last answer allows this node to found a cluster."""
+    """The addresses of the peers whose last response allows this node to found a cluster."""
     _reminder: IDelayedCall = field(init=False)
     _is_over: bool = field(default=False, init=False)
 
@@ -107,13 +108,13 @@ class Bootstrap:
             self._reminder.cancel()
 
     def check(self, hello: Hello) -> HelloRefused | None:
-        """Judge a hello, as :meth:`uring.raft_node.members.admission.Admission.check` does."""
+        """Exit if ``hello`` is from a founder with a lower ID, then apply ``Admission.check``."""
         if self.is_waiting and hello.bootstraps and hello.node_id < self.node.id:
             self._refuse(f"{hello.address} is started with --bootstrap, too, and has a lower --id")
         return self.admission.check(hello)
 
     def answered(self, address: str, answer: Hello | HelloRefused | Failure) -> None:
-        """Take what became of an attempt to reach ``address``."""
+        """Handle the result of an attempt to connect to the peer at ``address``."""
         if not self.is_waiting:
             return
         if isinstance(answer, Hello):
@@ -123,7 +124,8 @@ class Bootstrap:
             is_free = answer.code == "self"
             final = _FINAL.get(answer.code, "")
         else:
-            # A proxy closes connections for a process that does not run without a word.
+            # Treat a connection that closes without a reply like a refused one, because that is
+            # what a proxy does when the process behind it is not running.
             nobody = error.ConnectionRefusedError | error.ConnectionDone
             is_free = isinstance(answer.value, nobody) and not self.waits_for_all
             final = ""
@@ -165,7 +167,7 @@ class Bootstrap:
             self.log.warn("{reason}", reason=self._reason())
 
     def _refuse(self, why: str, remedy: str = "") -> None:
-        """Stop the node: it must not found a cluster."""
+        """Exit with an explanation of why this node must not found a cluster."""
         node_id = self.node.id
         remedy = remedy or (
             f"start it without --bootstrap, and add it: uring members add {node_id} (POST /node/"

@@ -1,11 +1,11 @@
-"""The cluster version: the highest version that the programs of all members support.
+"""The cluster version: the highest format version that every member's release supports.
 
-It makes rolling upgrades possible: a program may write something new to the log or to the state
-only when ``current`` says that all members can read it.
+It makes rolling upgrades possible: a node may write a new kind of command or record only once
+``current`` shows that all members can read it.
 
 The leader raises the cluster version when all members are connected and support a higher one.  It
-does so by a configuration change, so all replicas switch at the same entry of the log, and no older
-node can be added at the same time.  Older programs are refused from then on.
+uses a configuration change for this, so that all replicas switch at the same log entry, and no
+older node can be added concurrently.  From then on, nodes that run an older release are refused.
 """
 
 from __future__ import annotations
@@ -28,8 +28,10 @@ from uring.raft_node.raft.types import ConfChange, ConfChangeKind, ConfChangeSin
 from uring.raft_node.store.transaction import StateTransaction
 
 VERSION = 4
-"""The cluster version that this program supports.  Increase it with the first command or record
-that the previous release cannot read."""
+"""The highest cluster version that this release supports.
+
+Increase it when you add the first command or record that the previous release cannot read.
+"""
 UNTIL_UPGRADED = "until all members are upgraded"
 
 
@@ -41,7 +43,7 @@ def too_old(version: int, supported: int) -> str:
 
 
 def require_support(version: int, supported: int) -> None:
-    """Raise ProgramTooOld if a program that supports ``supported`` cannot work with ``version``."""
+    """Raise ProgramTooOld if the cluster's ``version`` is higher than ``supported``."""
     if version > supported:
         raise ProgramTooOld(too_old(version, supported))
 
@@ -55,7 +57,7 @@ class ClusterVersion:
 
     @property
     def current(self) -> int:
-        """The cluster version, as far as this node has applied the log."""
+        """The cluster version according to the entries that this node has applied."""
         version: int = self.context.directory.state.cluster_version
         return version
 
@@ -74,7 +76,7 @@ class ClusterVersion:
         return None if hello is None else hello.cluster_version
 
     def waits_for(self, members: Iterable[int]) -> list[int]:
-        """Return the members that keep the cluster version below that of this program."""
+        """Return the members that block a version increase: they are outdated or disconnected."""
         if self.current >= self.supported:
             return []
         return [each for each in members if (self.supported_by(each) or 0) < self.supported]
@@ -87,7 +89,7 @@ class ClusterVersion:
         )
 
     def too_new(self, command: Command) -> BadRequest | None:
-        """Return why ``command`` needs a higher cluster version, or None."""
+        """Return an error if ``command`` needs a higher cluster version, and otherwise None."""
         change = unwrapped(command)
         size_max = value_bytes_max(self.current)
         if isinstance(change, Put | Txn) and largest_value(change) > size_max:
@@ -113,11 +115,11 @@ class ClusterVersion:
             changes=(ConfChangeSingle(ConfChangeKind.UPDATE_NODE, context.id),),
             context=encode_member(context.id, own, lowest),
         )
-        with suppress(ProposalDropped):  # the next tick tries again
+        with suppress(ProposalDropped):  # If the core drops the proposal, the next tick retries it.
             raft.propose_conf_change(change)
 
     def apply(self, version: int, transaction: StateTransaction) -> None:
-        """Apply the version in a configuration change; 0 for none.  Raises ProgramTooOld."""
+        """Apply a configuration change's cluster version (0 for none).  Raises ProgramTooOld."""
         if version > self.current:
             require_support(version, self.supported)
             transaction.cluster_version = version

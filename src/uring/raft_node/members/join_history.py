@@ -1,6 +1,7 @@
-"""The record of all IDs that members have had, with the revision at which each joined last.
+"""Records every node ID that has ever been a member, with the revision at which it last joined.
 
-It tells which IDs were never used, and which keys belong to an earlier member with the same ID.
+This shows which IDs have never been used, and which keys belong to an earlier member with the same
+ID.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from uring.core.keyspace import history
 from uring.core.keyspace.state import Readable, Transaction
 
 SINCE_VERSION = 3
-"""The first cluster version with this record.  Earlier members have joined at revision 0."""
+"""The first cluster version that records joins.  Earlier members count as joined at revision 0."""
 
 _KEY = b"m"
 _DECODER = msgspec.msgpack.Decoder(dict[int, int])

@@ -1,4 +1,4 @@
-"""A member's address and data directory, as the log and the state record them."""
+"""How a member's address and instance ID are encoded in the log and in the state."""
 
 from __future__ import annotations
 
@@ -11,35 +11,35 @@ from uring.core.keyspace.commands import Call
 
 
 class MemberRecord(Struct, frozen=True, array_like=True):
-    """The address ("host:port") of a member, and the instance id of its data directory (16 bytes).
+    """A member's address ("host:port"), and the 16-byte instance ID of its data directory.
 
-    The instance is empty for a member that was added by its address and has not connected yet.
+    ``instance`` is empty if the member was added by address and has not connected yet.
     """
 
     address: str
     instance: bytes = b""
 
     def line(self) -> str:
-        """Return the text that the state stores."""
+        """Return the record in the text form in which the state stores it."""
         return f"{self.address} {self.instance.hex()}"
 
 
 class ChangeContext(NamedTuple):
-    """The context of a configuration change that concerns ``node_id``."""
+    """The payload that uring attaches to a Raft configuration change for ``node_id``."""
 
     node_id: int
     member: MemberRecord
     cluster_version: int
-    """If it is above 0, it raises that of the cluster (see cluster_version.py)."""
+    """The version to raise the cluster to, or 0 to leave it unchanged (see cluster_version.py)."""
     call: Call | None = None
-    """The call of a client that this change finishes.  This needs cluster version 4."""
+    """The client call to mark as finished when the change is applied.  Needs cluster version 4."""
 
 
 _CONTEXT = msgspec.msgpack.Decoder(ChangeContext)
 
 
 def load_member(line: str) -> MemberRecord:
-    """Return the member that :meth:`MemberRecord.line` wrote."""
+    """Parse the output of :meth:`MemberRecord.line`."""
     address, _, instance = line.partition(" ")
     return MemberRecord(address, bytes.fromhex(instance))
 
@@ -53,5 +53,5 @@ def encode_member(
 
 
 def decode_member(context: bytes) -> ChangeContext:
-    """Raises ``msgspec.DecodeError``."""
+    """Decode the output of :func:`encode_member`.  Raises ``msgspec.DecodeError``."""
     return _CONTEXT.decode(context)

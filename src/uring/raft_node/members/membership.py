@@ -1,11 +1,13 @@
-"""Adding and removing members, and transferring leadership, on behalf of operators.
+"""Handles operators' requests to add or remove members, and to transfer leadership.
 
-The node that got a request keeps it until the applied configuration matches, or until it times out.
-Meanwhile the leader takes the next step at every tick, and any other node repeats the request to
-the leader.  So a lost message or a change of leader delays a request and never loses it.
+The node that receives a request keeps it until the applied configuration reflects it, or until it
+times out.  Meanwhile, a leader takes the next step on every tick, and any other node keeps
+resending the request to the leader.  A lost message or a leader change therefore delays a request,
+but never loses it.
 
-A request may be a late copy of a call that is finished.  The node that gets it may not know that
-yet, or may pause after it has looked, so the leader looks again before each step.
+A request may be a delayed duplicate of a client call that has already finished.  The receiving node
+may not know that yet, or may be suspended after checking, so the leader checks again before each
+step.
 """
 
 from __future__ import annotations
@@ -39,17 +41,20 @@ from uring.raft_node.raft.types import ConfChange, ConfChangeKind, ConfChangeSin
 from uring.raft_node.requests.availability import ServingStatus
 
 REPEAT_SECONDS = 0.5
-"""How often a follower repeats a request to the leader."""
+"""How often a follower resends a request to the leader, in seconds."""
 ADDRESS_WAIT_SHARE = 0.8
-"""The part of the request timeout in which a new member without an address may still connect.  It
-may be starting, or backing off.  In the rest, the refusal reaches the node that was asked."""
+"""The fraction of the request timeout to wait for a new member with no known address to connect.
+
+The node may still be starting, or backing off between connection attempts.  The rest of the timeout
+lets the refusal reach the node that received the request.
+"""
 Action = Literal["add", "add-learner", "remove", "remove-forced", "transfer"]
 NEVER = float("-inf")
 
 
 @define
 class PendingChange:
-    """A requested change that is not in force yet.  Times are seconds of the node's clock."""
+    """A requested change that has not taken effect yet.  Times are seconds on the node's clock."""
 
     action: Action
     node_id: int
@@ -57,16 +62,18 @@ class PendingChange:
     deadline: float
     call: Call | None = None
     asked_by: int = 0
-    """The node that gets an error; 0 if a client of this node asked."""
+    """The ID of the node that forwarded the request, or 0 if it came from a client of this node."""
     waiting: list[Deferred[None]] = field(factory=list)
     no_quorum_since: float | None = None
-    """Since when a removal would leave too few live voters."""
+    """When the leader first found that this removal would leave too few live voters."""
     transfer_begun: bool = False
-    """A second attempt at a transfer would block writes again."""
+    """Whether a leadership transfer was started.  It is not retried, as each attempt
+    blocks writes."""
     proposed: float = NEVER
-    """When it was last proposed or sent to the leader.  From then on it may take effect."""
+    """When the change was last proposed or sent to the leader.  After that, it may take effect."""
     confirm: bool = False
-    """Whether the leader must confirm it: an opposite change may be proposed and not applied."""
+    """Whether the leader must confirm success, because an opposite change may still be in
+    flight."""
 
     def undoes(self, other: PendingChange) -> bool:
         kinds = {self.action.partition("-")[0], other.action.partition("-")[0]}
@@ -84,18 +91,21 @@ class MembershipChanges:
     serving: ServingStatus
     _pending: dict[tuple[str, int], PendingChange] = field(factory=dict, init=False)
     _recent: deque[PendingChange] = field(factory=lambda: deque(maxlen=100), init=False)
-    """The last changes, also if they have ended.  Repeats of older requests must not undo them."""
+    """The most recent changes, even finished ones, so that resent older requests cannot
+    undo them."""
     _round: tuple[float, int] = field(default=(NEVER, 0), init=False)
-    """The time and the commit index at the start of the present round (thesis 4.2.1)."""
+    """The start time and commit index of the learners' current catch-up round (thesis 4.2.1)."""
     _proposed_node: int = field(default=0, init=False)
-    """The node of the last configuration change; 0 if an earlier leader proposed it."""
+    """The node that the last proposed configuration change affects; 0 after a leader change."""
 
     # -- requests --------------------------------------------------------------------------------
 
     def request(
         self, action: Action, node_id: int, address: str = "", call: Call | None = None
     ) -> Deferred[None]:
-        """Begin a change for a client of this node; fires when it is in force."""
+        """Start a change for a client of this node.  The Deferred fires when it has taken
+        effect.
+        """
         change = self._new(action, node_id, address, call)
         if late := self._late_copy(change):
             return fail(late)
@@ -126,13 +136,14 @@ class MembershipChanges:
         return known.address if known else ""
 
     def on_request(self, request: AdminRequest) -> None:
-        """As the leader, take over a change that another node was asked for."""
+        """On the leader, handle a change request that another node has forwarded."""
         if self.serving.refuses(request) or not self.context.raft.is_leader:
             return
         action: Action = request.action  # type: ignore[assignment]
         if pending := self._pending.get((action, request.node_id)):
             pending.address = pending.address or request.address
-            return  # the next tick advances it
+            # The request is a duplicate of a pending change, which the next tick will advance.
+            return
         call = Call(request.idempotency_key, request.stamp) if request.stamp else None
         change = self._new(action, request.node_id, request.address, call, request.age / 1e6)
         change.asked_by = request.from_
@@ -145,7 +156,7 @@ class MembershipChanges:
             self._advance(self._keep(change))
 
     def _keep(self, change: PendingChange) -> PendingChange:
-        """Keep ``change`` until it is in force, and end the older ones that would undo it."""
+        """Add ``change`` to the pending changes, and finish any older ones that it reverses."""
         for each in list(self._pending.values()):
             if change.undoes(each):
                 self._finish(each, None if self._is_done(each) else each.replaced())
@@ -155,7 +166,7 @@ class MembershipChanges:
         return kept
 
     def on_reply(self, reply: AdminReply) -> None:
-        """Fail a change that the leader has refused, or note that the leader has confirmed it."""
+        """Fail a change that the leader has refused, or record that the leader has confirmed it."""
         change = self._pending.get((reply.action, reply.node_id))
         if change is not None and self._removes_self(change) and reply.code in ("", NotMember.code):
             self._finish(change, None)
@@ -170,7 +181,7 @@ class MembershipChanges:
     def leader_changed(self) -> None:
         self.admission.announce_all()
         self._proposed_node = 0
-        # Other nodes repeat their requests to the new leader.
+        # Drop the forwarded requests.  Their senders will resend them to the new leader.
         self._pending = {key: each for key, each in self._pending.items() if each.waiting}
         for change in self._pending.values():
             change.asked_by = 0
@@ -178,7 +189,7 @@ class MembershipChanges:
         self.tick()
 
     def tick(self) -> None:
-        """Finish the changes that are in force or timed out, and advance the others."""
+        """Finish the changes that have taken effect or timed out, and advance the others."""
         now = self.context.clock.seconds()
         for change in list(self._pending.values()):
             if self._is_done(change):
@@ -192,13 +203,13 @@ class MembershipChanges:
             self.cluster_version.propose_increase()
 
     def fail_all(self) -> None:
-        """Answer all requests because the node stops.  The leader may still carry them out."""
+        """Fail all pending requests at shutdown.  The leader may still carry them out."""
         for change in list(self._pending.values()):
             self._finish(change, self._timed_out(change))
 
     def _timed_out(self, change: PendingChange) -> UringError:
         if change.action == "add" and change.node_id in self.context.raft.conf_state.learners:
-            # While a snapshot is installed, its members have no address yet.
+            # While a snapshot is being installed, a learner may have no member record yet.
             member = self.context.members.get(change.node_id, MemberRecord(""))
             announced = self.admission.announced.get(change.node_id, MemberRecord(""))
             if member.instance and announced.instance not in (b"", member.instance):
@@ -220,7 +231,8 @@ class MembershipChanges:
                 deferred.callback(None)
             else:
                 deferred.errback(error)
-        # A failed transfer must not be repeated, because it would block writes again.
+        # Treat a failed transfer as final.  Otherwise the requesting node would resend it, and
+        # block writes again.
         is_final = error is not None and (error.definite or change.action == "transfer")
         if change.asked_by and (is_final or (error is None and change.confirm)):
             reply = AdminReply(
@@ -239,17 +251,19 @@ class MembershipChanges:
     def _is_done(self, change: PendingChange) -> bool:
         raft = self.context.raft
         if self._removes_self(change) and not change.asked_by:
-            # Only the others can tell whether they know of the removal: by a reply, or a report.
+            # A node's own removal is done only once another member has confirmed it, in a reply or
+            # a health report.  The local log does not show whether the others know about it.
             return not self.serving.is_member and self.context.id in self.context.members
         if change.confirm and not raft.is_leader:
             return False
         if change.action.startswith("remove") and raft.leader_id not in raft.conf_state.voters:
-            # A leader that removed itself may not have told the last voter that it is alone now.
+            # Wait for a leader that is a voter.  A leader that has removed itself may not yet have
+            # told the last voter that it is now alone.
             return False
         return (change.action == "transfer" or self._is_durable()) and self._is_in_force(change)
 
     def _is_durable(self) -> bool:
-        """Tell whether this node would know the present members right after a restart."""
+        """Return whether the current membership would survive an immediate restart of this node."""
         context = self.context
         return bool(context.directory.log.hard_state.commit >= context.conf_index)
 
@@ -258,7 +272,7 @@ class MembershipChanges:
         if change.action == "transfer":
             return self.context.raft.leader_id == change.node_id
         if self.context.raft.conf_change_pending and self._proposed_node in (0, change.node_id):
-            return False  # the proposed entry may be the opposite
+            return False  # A configuration change is still in flight, and it may reverse this one.
         if change.action == "add":
             return change.node_id in conf.voters and not conf.voters_outgoing
         if change.action == "add-learner":
@@ -266,7 +280,7 @@ class MembershipChanges:
         return change.node_id not in {*conf.voters, *conf.learners, *conf.voters_outgoing}
 
     def _late_copy(self, change: PendingChange) -> UringError | None:
-        """Return why a change must not begin, if it would be a second effect of its call."""
+        """Return an error if ``change`` may be a delayed duplicate of a finished client call."""
         context = self.context
         call = change.call
         if change.action == "transfer":
@@ -304,12 +318,12 @@ class MembershipChanges:
         return None
 
     def _advance(self, change: PendingChange) -> None:
-        """Take the next step as the leader, or repeat the request to the leader."""
+        """Take the next step if this node is the leader.  Otherwise resend the request to it."""
         context = self.context
         change.address = change.address or self._known_address(change.node_id)
         if context.raft.is_leader:
             if self._is_in_force(change):
-                return  # it only has to become durable
+                return  # The change is applied, and only needs to become durable.
             problem = self._late_copy(change) or self._problem(change) or self._propose_next(change)
             if problem is not None:
                 self._finish(change, problem)
@@ -332,8 +346,9 @@ class MembershipChanges:
             context.mesh.send(leader, [request])
 
     def _propose_next(self, change: PendingChange) -> UringError | None:
-        """Propose the next step, or return why that is impossible."""
-        # This also lets a new leader apply the entries by which a call may be finished.
+        """Propose the next step of ``change``.  Return an error if the change is impossible."""
+        # Waiting also lets a new leader apply its predecessor's entries, which may show that the
+        # client's call has already finished.
         must_wait = self.context.raft.conf_change_pending
         if change.action == "transfer" and not (must_wait and change.call):
             return self._transfer(change)
@@ -341,7 +356,8 @@ class MembershipChanges:
             return None
         if change.action.startswith("add"):
             if change.node_id in self.context.raft.conf_state.learners:
-                return None  # _promote_and_update does the rest
+                # The node is already a learner.  _promote_and_update() will make it a voter.
+                return None
             member = self._new_member(change)
             if not isinstance(member, MemberRecord):
                 return member
@@ -349,8 +365,9 @@ class MembershipChanges:
             change.proposed = self.context.clock.seconds()
             return None
         if change.action == "remove" and not self._has_quorum_without(change.node_id):
-            # The core resets who was active at every check of the quorum, so that only a voter that
-            # is silent for an election time-out counts as dead.
+            # The core clears the voters' activity flags at every quorum check, so a live voter can
+            # briefly look inactive.  Refuse only if the quorum is missing for a whole election
+            # timeout.
             now = self.context.clock.seconds()
             if change.no_quorum_since is None:
                 change.no_quorum_since = now
@@ -388,10 +405,10 @@ class MembershipChanges:
         return None
 
     def _new_member(self, change: PendingChange) -> MemberRecord | UringError | None:
-        """Return the address of a new member, with its instance only if it is connected now.
+        """Return the record for a new member, with its instance ID only if it is connected now.
 
-        An instance that was announced earlier may belong to a lost disk.  Returns None while the
-        request waits for the node to connect.
+        An instance ID that was announced earlier may belong to a lost disk.  If the address is
+        unknown, return None while there is time left for the node to connect, and then an error.
         """
         present = self.admission.connected(change.node_id)
         if present is not None and change.address == present.address:
@@ -416,20 +433,21 @@ class MembershipChanges:
     ) -> None:
         self._proposed_node = node_id
         context = b"" if member is None else encode_member(node_id, member, call=call)
-        with suppress(ProposalDropped):  # tried again at the next tick
+        with suppress(ProposalDropped):  # If the core drops the proposal, the next tick retries it.
             self.context.raft.propose_conf_change(
                 ConfChange((ConfChangeSingle(kind, node_id),), context=context)
             )
         self.context.schedule_turn()
 
     def _promote_and_update(self) -> None:
-        """As the leader: record new instances and addresses, and promote learners.
+        """On the leader, record members' new instance IDs and addresses, and promote learners.
 
-        A learner becomes a voter only after the log records its instance, and the entry that
-        promotes it repeats the record.  So every node that counts its vote can check its instance.
+        A learner becomes a voter only after its instance ID is in the log, and the promoting entry
+        includes that ID again.  Every node that counts its vote can therefore verify its instance.
 
-        A learner has caught up if it gets the entries of a round within an election time-out.
-        Under load, it never has all entries that are committed at the moment.
+        A learner has caught up when it has all entries that were committed at the start of the
+        current round, which lasts one election timeout.  Under load, it would never have every
+        committed entry.
         """
         raft = self.context.raft
         members = self.context.members
@@ -441,7 +459,8 @@ class MembershipChanges:
         for node_id, member in members.items():
             present = self.admission.connected(node_id)
             if present is None and member.instance:
-                # Members that moved together may connect only when the log has their new addresses.
+                # Fall back to an address that another member has announced.  Members that moved at
+                # the same time may be unable to connect until the log has their new addresses.
                 present = self.admission.announced.get(node_id)
             if present is None or present == member:
                 continue
@@ -458,7 +477,7 @@ class MembershipChanges:
                 return
 
     def _has_quorum_without(self, node_id: int) -> bool:
-        """Tell whether enough of the other voters are alive."""
+        """Return whether a majority of the voters would be alive after removing ``node_id``."""
         raft = self.context.raft
         rest = [voter for voter in raft.conf_state.voters if voter != node_id]
         progress = raft.status().progress
@@ -466,7 +485,7 @@ class MembershipChanges:
         return node_id in raft.conf_state.learners or len(alive) > len(rest) // 2
 
     def successor(self) -> int:
-        """Return the connected voter with the longest log, or 0."""
+        """Return the best next leader: the connected voter with the longest log, or 0 if none."""
         context = self.context
         raft = self.context.raft
         if not raft.is_leader:

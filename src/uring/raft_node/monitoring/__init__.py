@@ -1,4 +1,4 @@
-"""A node's observations of itself and its cluster, for operators.
+"""What a node reports to operators about itself and its cluster.
 
-Start with ``health_reports.py``, which has the report that every node sends to the others.
+Start with ``health_reports.py``, which defines the report that every node sends to the others.
 """

@@ -1,6 +1,6 @@
-"""Measures the duration of small synced writes on request, because an idle node has no recent ones.
+"""Measures the disk's sync latency on demand, because an idle node has no recent writes to time.
 
-The writes go to a temporary file in the data directory.
+The probe writes to a temporary file in the data directory.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ NAME = "PROBE"
 WRITES = 5
 BYTES = 4096
 SECONDS_MAX = 1.0
-"""The duration of all writes after which no further one is begun."""
+"""The probe stops early once its writes have taken this many seconds in total."""
 KEPT_SECONDS = 1.0
-"""The time in which further requests get the same result."""
+"""How long a result is cached, in seconds."""
 
 
 def measure(directory: str | os.PathLike[str], clock: Callable[[], float]) -> list[float]:
-    """Return the seconds that each of some synced writes in ``directory`` took.  Raises OSError."""
+    """Time a few synced writes in ``directory``, and return their seconds.  Raises OSError."""
     path = Path(directory) / NAME
     found: list[float] = []
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -45,11 +45,12 @@ def measure(directory: str | os.PathLike[str], clock: Callable[[], float]) -> li
 
 @define(eq=False)
 class DiskProbe:
-    """Measures the disk of one node.  Requests during a measurement get its result."""
+    """Measures one node's disk latency.  Concurrent requests share a single measurement."""
 
     directory: Path
     submit: Callable[[Callable[[], Any], Callable[[Any], None]], None]
-    """Runs the first function in a thread, then the second one with its result or Failure."""
+    """``submit(work, done)`` runs ``work`` in a thread, and passes the result or Failure to
+    ``done``."""
     seconds: Callable[[], float]
     clock: Callable[[], float] = time.perf_counter
     _waiting: list[Deferred[dict[str, Any]]] = field(factory=list, init=False)
@@ -57,7 +58,7 @@ class DiskProbe:
     _at: float = field(default=float("-inf"), init=False)
 
     def ask(self) -> Deferred[dict[str, Any]]:
-        """Fire with ``{"writes_ms": [...]}``, or with Unavailable if nothing can be written."""
+        """Return a Deferred of ``{"writes_ms": [...]}``.  A write error becomes Unavailable."""
         answer: Deferred[dict[str, Any]] = Deferred()
         if self.seconds() - self._at < KEPT_SECONDS:
             answer.callback(self._last)

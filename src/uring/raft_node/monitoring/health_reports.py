@@ -1,4 +1,4 @@
-"""Health reports: every node sends its own once per second, so that each can show all of them."""
+"""Nodes exchange health reports once per second, so any node can show the cluster's health."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ _MICROSECONDS = 1_000_000
 
 
 class Health(Struct, frozen=True):
-    """The health of one node.  New fields need defaults, as older nodes do not send them.
+    """The health of one node.  New fields need defaults, because older nodes do not send them.
 
-    Counters and sums begin with the process, and recent values are those of the last minute or two.
-    Bytes are -1 if they are unknown.
+    Counters and totals start at 0 when the process starts.  "Recent" means the last minute or two.
+    Sizes in bytes are -1 if they are unknown.
     """
 
     role: str
@@ -38,39 +38,39 @@ class Health(Struct, frozen=True):
     applied_index: int
     version: str = ""
     log_write_ms: float = 0.0
-    """The duration of the last synced write of the log."""
+    """The duration of the last synced log write, in milliseconds."""
     reactor_delay_ms: float = 0.0
-    """The longest recent delay."""
+    """The longest recent delay of the reactor, in milliseconds."""
     waiting: int = 0
-    """Commands of its clients without an answer."""
+    """The number of commands from this node's clients that are waiting for a result."""
     faults: tuple[str, ...] = ()
     uptime: float = 0.0
     fault_codes: tuple[str, ...] = ()
     log_writes: int = 0
-    """Recent synced writes of the log."""
+    """The number of recent synced log writes."""
     log_write_mean_ms: float = 0.0
     disk_total: int = -1
     disk_reserve: int = 0
-    """Bytes that must be free for new data to be accepted."""
+    """The free disk space, in bytes, below which the node rejects new data."""
     disk_free: int = -1
     feature_level_supported: int = 1
-    """The highest cluster version of its program.  Other nodes and clients read it by this name."""
+    """The highest cluster version that the node supports.  Peers and clients rely on this name."""
     wall_time: float = 0.0
-    """Seconds since 1970.  Only the logs depend on it."""
+    """The node's wall clock, as a Unix timestamp.  Only log messages depend on it."""
     commands: int = 0
-    """Applied commands of all clients."""
+    """The number of applied commands, from the clients of all nodes."""
     commits: int = 0
-    """Committed batches of its own clients."""
+    """The number of committed command batches that this node has proposed."""
     commit_seconds: float = 0.0
-    """The sum of the times that these batches took."""
+    """The total commit latency of the batches in ``commits``, in seconds."""
     host: str = ""
     data_dir: str = ""
     command: str = ""
-    """The shell command that starts the node again."""
+    """The shell command that restarts the node."""
     certificates: dict[str, float] = {}
-    """When its files of certificates expire, in seconds since 1970."""
+    """The expiry time of each of the node's certificate files, as a Unix timestamp."""
     data_exposed: bool = False
-    """Whether other users of its machine can read its data directory."""
+    """Whether other users of the machine can read the node's data directory."""
     backup: BackupStatus | None = None
 
 
@@ -97,13 +97,17 @@ class HealthReports:
     _received: dict[int, _Received] = field(factory=dict, init=False)
     _sent: float = field(default=float("-inf"), init=False)
     _faults: set[str] = field(factory=set, init=False)
-    """The faults in the last report."""
+    """The fault codes in the last report that this node sent."""
     _applied: AppliedByPeers = field(
         default=Factory(lambda self: AppliedByPeers(self.context), takes_self=True), init=False
     )
 
     def greet(self, peer: int) -> None:
-        """Report to a node that has connected, before it can vote with an older copy of its log."""
+        """Send a report to a newly connected peer.
+
+        The report includes the highest index that the peer has applied.  A peer that was restarted
+        from an old copy of its disk thus detects the rollback before it can vote.
+        """
         if self._applied.highest(peer):
             body = _ENCODER.encode(self.own())
             self.context.mesh.send(peer, [self._report(peer, self.context.clock.seconds(), body)])
@@ -113,7 +117,7 @@ class HealthReports:
         self._sent = float("-inf")
 
     def tick(self, now: float) -> None:
-        """Send reports once per second, and when the faults have changed."""
+        """Send a report once per second, and immediately when this node's faults change."""
         faults = self.context.faults.keys()
         if now - self._sent < EVERY_SECONDS and faults == self._faults:
             return
@@ -128,7 +132,7 @@ class HealthReports:
             self.context.mesh.send(peer, [self._report(peer, now, body)])
 
     def _reports(self, now: float) -> dict[int, _Received]:
-        """Return the last report of every node, and a new one of this node."""
+        """Return the latest report from every peer, plus a fresh one for this node."""
         return {**self._received, self.context.id: _Received(self.own(), 0, now)}
 
     def _report(self, peer: int, now: float, body: bytes) -> Report:
@@ -205,7 +209,7 @@ class HealthReports:
         return min(spare, default=float("inf"))
 
     def cluster(self) -> list[dict[str, Any]]:
-        """Return every member with its last report, JSON-ready; ``age`` is in seconds."""
+        """Return every member with its latest report, ready for JSON.  ``age`` is in seconds."""
         context = self.context
         raft = self.context.raft
         members = self.context.members

@@ -1,6 +1,6 @@
-"""The events of the cluster in the last day, as this node saw them, such as elections and failures.
+"""A timeline of the cluster events that this node saw in the last day, such as elections.
 
-They are kept in memory, and only shown to people.
+The events are kept in memory, and are only for display.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from typing import Any
 from attrs import define, field, frozen
 
 SILENT_SECONDS = 3.0
-"""A member without a health report for this time is silent.  Reports come once per second."""
+"""The seconds without a health report (sent once per second) after which a member is silent."""
 KEPT_SECONDS = 86_400.0
 EVENTS_MAX = 2000
-"""The number of events that are kept."""
+"""The maximum number of events to keep."""
 _CANDIDATES = ("PreCandidate", "Candidate")
 
 
@@ -25,7 +25,7 @@ class Seen:
     """The last health report of one member."""
 
     heard: float | None
-    """When the report came, in seconds of the node's clock; None if there is none."""
+    """When the report arrived, in seconds on the node's clock, or None if there is no report."""
     role: str = "Follower"
     term: int = 0
     uptime: float = 0.0
@@ -34,10 +34,10 @@ class Seen:
 
 @define
 class _Member:
-    """The last known state of a member.  Events describe its changes."""
+    """A member's last known state.  A change to it produces an event."""
 
     patience: float
-    """The earliest time from which its silence counts."""
+    """When this node started or resumed observing the member.  Earlier silence does not count."""
     silent: bool = False
     uptime: float = 0.0
     faults: tuple[str, ...] = ()
@@ -45,15 +45,15 @@ class _Member:
 
 @define
 class Timeline:
-    """Records changes.  All times are seconds of the node's clock."""
+    """Records cluster events.  All times are in seconds on the node's clock."""
 
     _id: int
-    """The id of this node."""
+    """This node's ID."""
     _began: float
     _events: deque[tuple[float, dict[str, Any]]] = field(
         factory=lambda: deque(maxlen=EVENTS_MAX), init=False
     )
-    """The time of each event, and what is shown of it."""
+    """The (time, JSON-ready description) of each event."""
     _members: dict[int, _Member] = field(factory=dict, init=False)
     _campaigning: set[int] = field(factory=set, init=False)
     _leader: int = field(default=0, init=False)
@@ -62,14 +62,14 @@ class Timeline:
     """The time of the newest event that was dropped."""
 
     def leader(self, now: float, leader: int, term: int) -> None:
-        """Record the leader; 0 if there is none."""
+        """Record an event if the leader has changed.  ``leader`` is 0 if there is none."""
         was, self._leader = self._leader, leader
         if leader != was:
             text = f"{leader} leads in term {term}" if leader else f"{was} lost the leadership"
             self._note(now, "leader", text, leader=leader or None, was=was or None, term=term)
 
     def role(self, now: float, node: int, role: str, term: int) -> None:
-        """Record that a node campaigns, by its role."""
+        """Record an event if ``role`` shows that ``node`` has just started an election."""
         if role not in _CANDIDATES:
             self._campaigning.discard(node)
         elif node not in self._campaigning:
@@ -77,9 +77,10 @@ class Timeline:
             self._note(now, "campaign", f"{node} starts an election", node=node, term=term)
 
     def sweep(self, now: float, members: Mapping[int, Seen]) -> None:
-        """Compare the members with their last known states.  Called about once per second.
+        """Record events for members whose state has changed.  Called about once per second.
 
-        After a late call this node was suspended itself, so the others are not called silent.
+        A late call means that this node was itself suspended, so the other members are not reported
+        as silent for that time.
         """
         before, self._swept = self._swept, now
         if before is not None and now - before > SILENT_SECONDS:
@@ -115,14 +116,16 @@ class Timeline:
             return
         if known.silent:
             if seen.heard is None or seen.heard <= known.patience:
-                return  # the report is not newer
+                # No report has arrived since this node resumed, so the member is still silent.
+                return
             self._note(seen.heard, "heard", f"{node} responds again", node=node)
             known.silent = False
         if seen.uptime < known.uptime:
             self._note(now, "restarted", f"{node} was restarted", node=node)
         known.uptime = seen.uptime
         if node != self._id:
-            # Reports come once per second, so a campaign is over if there is a leader by now.
+            # A report can be a second old.  If there is a leader by now, ignore a candidate role in
+            # it, because that election is over.
             self.role(now, node, "" if self._leader else seen.role, seen.term)
         for fault in sorted(set(seen.faults) - set(known.faults)):
             self._note(now, "fault", f"{node}: {fault}", node=node, fault=fault)
@@ -136,10 +139,10 @@ class Timeline:
         self._events.append((at, {"kind": kind, "text": f"node {text}", **about}))
 
     def shown(self, now: float, last: float = KEPT_SECONDS) -> dict[str, Any]:
-        """Return the events of the last ``last`` seconds, oldest first, JSON-ready.
+        """Return the events of the past ``last`` seconds, oldest first, ready for JSON.
 
-        Times are seconds ago.  Nothing is missing from ``since`` on; ``leader`` and ``members`` are
-        as they are now.
+        Times are given as seconds ago.  The list of events is complete from ``since`` onward.
+        ``leader`` and ``members`` describe the current state.
         """
         since = max(self._began, self._dropped, now - min(last, KEPT_SECONDS))
         return {

@@ -1,8 +1,10 @@
-"""Counts the attempts of timers, from the changes that this node applies.
+"""Derives metrics about timer attempts from the key changes that this node applies.
 
-This runs for every change, so it looks only for claims, and then at their neighbours.  A worker
-deletes a timer's index entry right before it stores the claim.  In a release, the claim's deletion
-is followed by that of its slot, by the ending and by the record, where these are changed.
+A worker creates a claim key when it starts an attempt, and deletes it when the attempt finishes.
+This code runs for every change, so it matches only claim keys, and then inspects the adjacent
+changes.  A worker deletes the timer's index entry directly before it stores the claim.  When it
+releases the claim, the deletion is followed by changes to the slot, the ending and the timer's
+record, in this order.  Each of the three may be absent.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ _match_claim = re.compile(rb"(%b([^/]{1,%d})/)run/(.+)" % (_PREFIX, SET_NAME_BYT
 _decode_claim = decoder(ClaimInfo).decode
 _decode_record = decoder(Record).decode
 _RELEASE_CHANGES = 3
-"""The record is at most so many changes after the claim."""
+"""The maximum number of changes between a claim's deletion and the timer's record, inclusive."""
 
 
 def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None:
@@ -48,12 +50,15 @@ def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None
 
 def _count_start(activity: TimerActivity, claim: Change, entry: Event, timer: bytes) -> None:
     if type(entry) is not Change or entry.new or entry.revision != claim.revision:
-        return  # the claim was copied from another cluster, for example
-    end = -len(timer) - 1  # the entries of all indexes end with /TIME/NAME
+        # The claim did not replace an index entry, so no attempt has started.  It may have been
+        # copied from another cluster, for example.
+        return
+    end = -len(timer) - 1  # The keys of all timer indexes end with /TIME/NAME.
     try:
         started = _decode_claim(claim.new[value_start(claim.new) :]).started
         delay = (started - int(entry.name[end - TIME_DIGITS : end])) / 1000
-    except (ValueError, OverflowError, RecursionError):  # somebody has stored something else
+    # Another client has stored an unrelated value under a timer's key.
+    except (ValueError, OverflowError, RecursionError):
         return
     if delay < 0:
         delay = 0
@@ -85,5 +90,6 @@ def _ending_in_record(claim: Change, record: Change) -> str:
         return apparent_ending(
             claimed_id, _decode_record(old), _decode_record(new), set_at > claimed_at
         )
-    except (ValueError, RecursionError):  # somebody has stored something else
+    # Another client has stored an unrelated value under a timer's key.
+    except (ValueError, RecursionError):
         return "none"

@@ -1,14 +1,15 @@
-"""Whether this node may serve clients: it must be a member, and have the newest state.
+"""Decides whether this node may serve clients: it must be a member, and be up to date.
 
-A node asks the leader for a read index several times per election time-out.  If it has not reached
-one for longer than that, its state may be old, such as after its process was suspended.  It then
-answers nothing from its state until it has caught up; a removed token would still be valid there.
+A node requests a read index from the leader several times per election timeout.  If it has not
+reached one for a whole election timeout, for example because its process was suspended, its state
+may be stale.  It then serves nothing from its own state until it has caught up, since that state
+could still accept a revoked token.
 
-If no leader confirms a read index for an election time-out, the other members can have elected one
-without this node.  It then answers the requests that their clients can repeat elsewhere, and
-refuses new ones.
+If no leader confirms a read index for an election timeout, the other members may have elected a new
+leader without this node.  The node then fails the requests that clients can safely retry elsewhere,
+and refuses new ones.
 
-A removed node may be disconnected before it can apply its own removal, so the members notify it.
+A removed node may be disconnected before it applies its own removal, so the members notify it.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from uring.raft_node.requests.command_batches import Proposals
 from uring.raft_node.requests.linearizable_reads import LinearizableReads
 
 ASKS_PER_ELECTION = 4
-"""How often a node requests a read index per election time-out, if no client's read does."""
+"""The minimum number of read index requests per election timeout.  Client reads count too."""
 CUT_OFF = "this node cannot reach a leader that has a majority of the members"
 
 
@@ -46,16 +47,17 @@ class ServingStatus:
     reads: LinearizableReads
     proposals: Proposals
     end_requests: Callable[[Unavailable], None]
-    """Is called when the node is no longer a member, to end the requests of its clients."""
+    """Called when the node stops being a member, to fail its clients' requests."""
     _started: float = field(init=False)
     _is_asking: bool = field(default=False, init=False)
     _confirmations: int = field(default=0, init=False)
     _unconfirmed_ticks: int = field(default=0, init=False)
-    """Ticks in which this node has waited for a leader.  A pause of the process is only one."""
+    """The consecutive ticks spent waiting for a leader.  A process suspension counts as
+    one tick."""
     _given_up_at: int | None = field(default=None, init=False)
-    """The number of confirmations when this node last sent its clients on."""
+    """The value of ``reads.confirmations`` when this node last gave up waiting for the leader."""
     _was_removed: bool = field(default=False, init=False)
-    """Whether a member has said that this node was removed, and no leader has sent to it since."""
+    """Whether a member has reported this node's removal, and no leader has contacted it since."""
     _was_member: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -63,10 +65,10 @@ class ServingStatus:
 
     @property
     def is_member(self) -> bool:
-        """Tell whether this node is a member, as far as it knows.
+        """Whether this node is a member, as far as it knows.
 
-        A leader sends only to members, so a node with a leader is a member even before it has
-        applied the change that added it.
+        A leader sends messages only to members, so a node that has a leader is a member, even
+        before it has applied the change that added it.
         """
         context = self.context
         if context.raft.leader_id:
@@ -75,7 +77,7 @@ class ServingStatus:
 
     @property
     def has_leader(self) -> bool:
-        """Tell whether this node knows a leader that it has not waited for in vain."""
+        """Whether this node knows a leader, and has not given up waiting for its confirmation."""
         return bool(self.context.raft.leader_id) and self._given_up_at != self.reads.confirmations
 
     def role(self) -> str:
@@ -87,29 +89,29 @@ class ServingStatus:
         return raft.role.value
 
     def is_current(self, elections: int = 1) -> bool:
-        """See Engine.
+        """Return whether the local state was up to date within ``elections`` election timeouts.
 
-        This depends on the clock, not on ticks: a process that was suspended must notice it before
-        it answers the requests that have arrived in its sockets.
+        This uses the clock rather than ticks.  A process that was suspended must notice the gap
+        before it serves the requests that have queued up in its sockets.
         """
         context = self.context
         raft = self.context.raft
-        # The state of a single voter is always the newest one.
+        # A cluster's only voter is always up to date.
         is_alone = raft.is_leader and raft.conf_state.voters == (context.id,)
         allowed = math.inf if is_alone else elections * context.settings.election
         is_new = context.clock.seconds() - self.reads.caught_up_at < allowed
         return is_new and self.is_member and not context.installing
 
     def has_caught_up(self) -> bool:
-        """Return whether this node has been current at any time since it started."""
+        """Return whether this node has been up to date at any time since it started."""
         return self.reads.caught_up_at > -math.inf or self.is_current()
 
     def refusal(self) -> Unavailable | None:
-        """Return why this node answers nothing from its own state at the moment, or None."""
+        """Return an error if this node must not serve from its own state at the moment, or None."""
         return None if self.is_current() else self.unavailable()
 
     def unavailable(self) -> Unavailable:
-        """Return the error that tells clients to ask another node, and why."""
+        """Return the error that explains to clients why this node cannot serve them."""
         context = self.context
         if self.is_member:
             if self.has_leader:
@@ -130,7 +132,10 @@ class ServingStatus:
         )
 
     def catch_up(self) -> Deferred[None]:
-        """See Engine.  Only a node that has just started waits for a leader."""
+        """Return a Deferred that fires once this node has applied everything committed so far.
+
+        Without a leader, it fails immediately, unless the node has only just started.
+        """
         context = self.context
         now = self.context.clock.seconds()
         is_new = self.is_member and now - self._started < context.settings.election
@@ -155,7 +160,7 @@ class ServingStatus:
         raft = self.context.raft
         election = context.settings.election
         if raft.leader_id and context.id not in raft.conf_state.voters:
-            # A node that does not campaign would remember the last leader forever.
+            # A non-voter never campaigns, so it would never forget a silent leader by itself.
             silence = raft.status().election_elapsed * context.settings.tick
             if silence >= election:
                 raft.forget_leader()
@@ -165,7 +170,10 @@ class ServingStatus:
         self.update()
 
     def _send_clients_on(self) -> None:
-        """Answer reads and repeatable writes after an election time-out without a confirmation."""
+        """Fail reads and retryable writes if no leader has responded for an election timeout.
+
+        Their clients can then try another node.
+        """
         context = self.context
         reads = self.reads
         confirmed, self._confirmations = self._confirmations, reads.confirmations
@@ -190,7 +198,9 @@ class ServingStatus:
         self.update()
 
     def update(self) -> None:
-        """Update what the APIs may serve; end all requests if this node is no longer a member."""
+        """Update whether the APIs may serve, and fail all requests if this node has been
+        removed.
+        """
         self.context.access.is_current = self.is_current()
         was_member, self._was_member = self._was_member, self.is_member
         if was_member and not self._was_member:
@@ -207,10 +217,10 @@ class ServingStatus:
         self.update()
 
     def on_removed(self, by: int = 0) -> None:
-        """Believe member ``by`` that this node was removed.
+        """Handle a notice from member ``by`` that this node has been removed.
 
-        While a leader sends to this node, only that leader is believed: another member may not have
-        applied yet that this node was added.
+        While this node has a leader, only the leader is trusted.  Another member may simply not
+        have applied the entry that added this node yet.
         """
         if self.context.raft.leader_id in (0, by) and not self._was_removed:
             self._was_removed = True
@@ -218,14 +228,17 @@ class ServingStatus:
             self.context.update_role()
 
     def on_read_index(self, message: ReadIndex) -> None:
-        """Answer as the leader.  Other nodes ignore the request, and the sender repeats it."""
+        """Reply if this node is the leader.  Otherwise ignore the request; the sender
+        will retry.
+        """
         if self.context.raft.is_leader and not self.refuses(message):
             self.context.raft.step(message)
 
     def refuses(self, message: Forward | AdminRequest | ReadIndex | RenewalRequest) -> bool:
-        """As the leader, refuse a request of a node that is not a member.
+        """On the leader, refuse a request from a non-member.  Return whether it was refused.
 
-        Such a node does not get the log, so it knows neither the tokens nor the outcome.
+        A non-member does not receive the log, so it knows neither the current tokens nor the
+        outcome.
         """
         context = self.context
         sender = message.from_

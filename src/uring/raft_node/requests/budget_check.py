@@ -1,7 +1,7 @@
-"""The budget of transactions while a member still runs the release with cluster version 1.
+"""Enforces the work budget of transactions while the cluster version is still 1.
 
-The state machine of that version has no budget.  So this node tries each transaction on its own
-state, and does not propose one that exceeds the budget there.
+That version's state machine has no budget.  This node therefore dry-runs each transaction against
+its own state, and refuses to propose one that exceeds the budget.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from uring.raft_node.context import Context
 from uring.raft_node.store.failures import StoreFailed
 
 STEPS_EACH_TICK = 30_000
-"""The work after which further transactions are refused until the next tick."""
+"""The dry-run work per tick, in steps, after which further transactions are refused."""
 
 
 @define(eq=False)
@@ -27,7 +27,7 @@ class BudgetCheck:
         self._steps = 0
 
     def refusal(self, command: Command) -> UringError | None:
-        """Return why ``command`` must not be proposed, or None."""
+        """Return an error if ``command`` must not be proposed, and otherwise None."""
         change = unwrapped(command)
         if isinstance(change, DeleteRange) and change.end:
             change = Txn((), (change,))
@@ -41,13 +41,15 @@ class BudgetCheck:
         size = machine.work.size
         try:
             refused = machine.excess(context.directory.state.begin(), change)
-        except StoreFailed as problem:  # the node stops with its next write
+        # Fail only this command.  The node's next write will stop it.
+        except StoreFailed as problem:
             return Unavailable(f"the state could not be read: {problem}")
         self._steps += machine.work.steps - before
         if refused is not None:
             return (Conflict if refused.code == Conflict.code else TooLarge)(refused.reason)
         if isinstance(command, Once) and machine.work.size - size > ONCE_RESULT_BYTES_MAX:
-            # The result would be stored as one record, and displace those of other clients.
+            # The result is stored as one record for deduplication, and a large one would evict
+            # other clients' results.
             return TooLarge(
                 "until all members are upgraded, a request with an idempotency key can read or "
                 f"replace only {ONCE_RESULT_BYTES_MAX >> 20} MiB; do it in parts"

@@ -1,15 +1,16 @@
-"""Commands of this node's clients: queued, proposed in batches, answered when applied.
+"""Queues the commands of this node's clients, batches them, and delivers their results.
 
-A batch keeps its sequence number until it is answered or times out.  So it can be proposed again
-after a lost message or a change of leader, and the state machine applies it only once.
+A batch keeps its sequence number until it is applied or times out.  It can therefore be proposed
+again after a lost message or a leader change, and the state machine applies it only once.
 
-A batch names the revision of the tokens that its commands were checked against, and has no effect
-if the tokens have changed when it is applied.  Its commands are then checked and queued again.
+A batch includes the revision of the access tokens that its commands were checked against.  If the
+tokens have changed by the time it is applied, it has no effect, and its commands are rechecked and
+requeued.
 
-If an entry uses up its budget, its remaining commands are postponed, and so are all batches that
-were made before this node knew of that.  They are queued again in their order, but the client that
-has used up the budget then waits behind the others.  A batch that has overtaken an earlier one is
-postponed in the same way.
+If a batch exhausts its log entry's work budget, the state machine postpones its remaining commands,
+and all batches that this node created before it learned of that.  They are requeued in their
+original order, except that the client that exhausted the budget (a slow client) moves to the back.
+A batch that overtakes an earlier one is postponed in the same way.
 """
 
 from __future__ import annotations
@@ -37,18 +38,18 @@ from uring.errors import BadRequest, OutcomeUnknown, Overloaded, Unavailable, Ur
 from uring.raft_node.settings import NodeSettings
 
 BATCH_COMMANDS_MAX = 2048
-"""Commands in one entry.  Applying that many takes about 10 ms."""
+"""The maximum number of commands in one log entry.  Applying that many takes about 10 ms."""
 BATCH_PARTS_MAX = 4096
-"""Comparisons and operations of the transactions in one entry, unless a single one has more."""
+"""The maximum comparisons and operations in one log entry.  A single transaction may exceed it."""
 BATCH_BYTES_MAX = 1024 * 1024
-"""Bytes of encoded commands in one entry, unless a single command is larger."""
+"""The maximum bytes of encoded commands in one log entry.  A single command may exceed it."""
 SINGLE_COMMANDS = 2
-"""So many commands may be a single call of one client: that for a lock has two."""
+"""The most commands that are still treated as a single client call.  Acquiring a lock takes two."""
 REST_SECONDS = 1.0
-"""The longest time that postponed commands wait for the store to write the earlier changes."""
+"""The longest time that a slow client's commands wait for the store to catch up, in seconds."""
 
 Complete: TypeAlias = Callable[[Done, Sequence[Any]], None]
-"""Answers a request after it has read the values that its results lack."""
+"""A function that reads the values omitted from a request's results, then calls its callback."""
 
 
 class QueuedCommands(Struct, eq=False):
@@ -59,20 +60,21 @@ class QueuedCommands(Struct, eq=False):
     done: Done
     deadline: float
     check: Check | None
-    """None for commands of the node itself, which need no token."""
+    """Rechecks the commands' permissions.  None for the node's own commands, which need
+    no token."""
     number: int
-    """The place among all requests to this process."""
+    """The request's sequence number in this process, which keeps the order when it is requeued."""
     client: object
-    """Requests with the same client keep their order."""
+    """Identifies the client.  Requests from the same client keep their order."""
     parts: int
     is_slow: bool = False
-    """Whether its client has used up the budget of an entry, and is likely to do so again."""
+    """Whether the client has exhausted a log entry's work budget, and is likely to do so again."""
     is_repeatable: bool = False
-    """Whether its client can repeat it at another node, and has no answer yet."""
+    """Whether the client is still waiting, and can safely retry the request on another node."""
 
 
 class Batch(Struct):
-    """One entry that has no answer yet.  Its deadline is that of the newest command."""
+    """The commands of one log entry that is in flight.  It has its newest command's deadline."""
 
     sequence: int
     data: bytes
@@ -82,42 +84,44 @@ class Batch(Struct):
     proposed: float
     deadline: float
     tokens: int
-    """The revision of the tokens that its commands were checked against."""
+    """The revision of the access tokens that the commands were checked against."""
     repeated: bool = False
-    """Whether it was proposed more than once, so that a refusal may concern only one copy."""
+    """Whether the batch was proposed more than once.  If so, a refusal may apply to only
+    one copy."""
 
 
 @define
 class Proposals:
     settings: NodeSettings
     incarnation: int
-    """The number of this process among those with the same data directory; never 0."""
+    """A nonzero number that distinguishes this process from earlier ones on the same data
+    directory."""
     seconds: Callable[[], float]
     measures: Measures = field(factory=Measures)
     tokens: int = 0
-    """The revision of the tokens that this node has applied."""
+    """The revision of the access tokens that this node has applied."""
     version: Callable[[], int] = lambda: 1
     """Returns the cluster version whose rules apply to new batches."""
     has_room: Callable[[], bool] = lambda: True
-    """Tells whether the store has written the earlier changes."""
+    """Returns whether the store has kept up with writing earlier changes."""
     complete: Complete = call_back
     _queue: deque[QueuedCommands] = field(factory=deque, init=False)
     _batches: dict[int, Batch] = field(factory=dict, init=False)
-    """By sequence number, ascending."""
+    """The batches in flight, by sequence number, in ascending order."""
     _sequence: int = field(default=0, init=False)
     _requests: int = field(default=0, init=False)
     _awaited: int = field(default=0, init=False)
-    """No batch is made until those up to this sequence number are settled."""
+    """No new batch is created until all batches up to this sequence number have completed."""
     _slow_clients: set[object] = field(factory=set, init=False)
-    """The clients that go to the end of the queue then."""
+    """The clients that exhausted a work budget, whose commands move to the back of the queue."""
     _rest_until: float = field(default=0.0, init=False)
-    """Until this time, they stay there unless the store has room."""
+    """The time until which slow clients' commands wait, unless the store catches up earlier."""
     waiting: int = field(default=0, init=False)
     waiting_bytes: int = field(default=0, init=False)
 
     @property
     def has_queued(self) -> bool:
-        """Whether some of the waiting commands are in no batch yet."""
+        """Whether any commands are queued that are not part of a batch yet."""
         return bool(self._queue)
 
     def add(
@@ -127,9 +131,9 @@ class Proposals:
         check: Check | None = None,
         client: object = None,
     ) -> None:
-        """Queue ``commands`` for one batch, in this order; each on its own if that is impossible.
+        """Queue ``commands`` in order: in one batch if possible, and otherwise individually.
 
-        A command is answered at once if too many wait, or if it is invalid or too large.
+        A command fails immediately if the queue is full, or if it is invalid or too large.
         """
         problem = self._enqueue(commands, done, check, client or done)
         if problem is None:
@@ -169,11 +173,12 @@ class Proposals:
         return None
 
     def next_batch(self) -> tuple[int, bytes] | None:
-        """Make a batch of queued commands and return its sequence number and its encoding.
+        """Create a batch from the queued commands, and return its sequence number and encoding.
 
-        Return None if nothing is queued, or while the queue must wait: the state machine can tell
-        only :data:`~uring.core.keyspace.batch_deduplication.WINDOW` unanswered batches apart, and a
-        batch that will be postponed, or refused because the tokens have changed, must be repeated
+        Return None if nothing is queued, or if the queue must wait.  It waits when
+        :data:`~uring.core.keyspace.batch_deduplication.WINDOW` batches are in flight, because the
+        state machine cannot deduplicate more.  It also waits for any batch that will be postponed,
+        or refused because the tokens have changed, since that batch's commands must be retried
         first.
         """
         if not self._queue:
@@ -188,11 +193,13 @@ class Proposals:
             if self.has_room() or self.seconds() >= self._rest_until:
                 self._slow_clients.clear()
             elif self._queue[0].client in self._slow_clients:
-                return None  # otherwise the store would fall behind, and everybody would wait
+                # Let the store catch up first.  If it fell further behind, all clients would wait.
+                return None
         requests, count, size = self._dequeue()
         self._sequence = sequence = self._sequence + 1
         if requests[0].is_slow:
-            self._awaited = sequence  # later batches would only be postponed
+            # This batch will probably exhaust its budget, which would postpone any later batches.
+            self._awaited = sequence
         commands = [each.data for each in requests]
         node_id = self.settings.node_id
         data = join(
@@ -216,7 +223,8 @@ class Proposals:
         count = taken[0].count
         size = len(taken[0].data)
         parts = taken[0].parts
-        # A batch times out with its newest command, so the oldest one must not be much older.
+        # A batch times out with its newest command.  Limit the spread of deadlines, so that the
+        # oldest command does not time out much too late.
         latest = taken[0].deadline + self.settings.request_timeout / 10
         while queue and queue[0].deadline <= latest and queue[0].is_slow == taken[0].is_slow:
             more = count + queue[0].count
@@ -230,7 +238,10 @@ class Proposals:
         return taken, count, size
 
     def _move_back_slow_clients(self) -> None:
-        """Let other clients go first.  The time-out begins again, as the others make progress."""
+        """Move slow clients' commands to the back of the queue.
+
+        Their timeouts restart, because they are only waiting for other clients to make progress.
+        """
         clients = self._slow_clients
         slow = [each for each in self._queue if each.client in clients]
         self._queue = deque(each for each in self._queue if each.client not in clients)
@@ -244,11 +255,11 @@ class Proposals:
         self.tokens = revision
         waiting, self._queue = self._queue, deque()
         allowed = [each for each in map(self._still_allowed, waiting) if each is not None]
-        # The callback of a refused command may have queued another one.
+        # Prepend instead of assigning: a refused command's callback may have queued a new command.
         self._queue.extendleft(reversed(allowed))
 
     def _still_allowed(self, request: QueuedCommands) -> QueuedCommands | None:
-        """Return the commands that the present tokens allow; refuse the others."""
+        """Fail the commands that the current tokens forbid, and return the rest, or None."""
         if request.check is None:
             return request
         commands = decode_commands(request.count, request.data)
@@ -266,7 +277,7 @@ class Proposals:
         return replace(request, data=data, count=len(allowed), done=done)
 
     def _repeat(self, request: QueuedCommands) -> None:
-        """Queue commands again that had no effect, before those that came later."""
+        """Requeue commands that had no effect, ahead of any requests that arrived later."""
         self.waiting += request.count
         self.waiting_bytes += len(request.data)
         allowed = self._still_allowed(request)
@@ -274,7 +285,7 @@ class Proposals:
             insort(self._queue, allowed, key=attrgetter("number"))
 
     def resolve(self, applied: Applied) -> None:
-        """Answer an applied batch, if it is one of this process."""
+        """Deliver the results of an applied batch, if this process proposed it."""
         if applied.proposer != self.settings.node_id or applied.incarnation != self.incarnation:
             return
         batch = self._remove(applied.sequence)
@@ -283,7 +294,8 @@ class Proposals:
         self.measures.commit.observe(self.seconds() - batch.proposed)
         results = applied.results
         if results is None or len(results) > batch.count:
-            # Applied before, at an index that this node has skipped by installing a snapshot.
+            # This entry is a duplicate.  The original was part of a snapshot that this node
+            # installed, so its results are unknown here.
             reason = "this node installed a snapshot meanwhile; read before you write again"
             self._answer(batch.requests, OutcomeUnknown(reason))
             return
@@ -309,10 +321,10 @@ class Proposals:
             complete(each.done, found)
 
     def refuse(self, sequence: int, error: UringError) -> bool:
-        """Answer a batch that was not accepted for the log with ``error``.
+        """Fail a batch that the leader did not accept with ``error``.
 
-        Return False if it keeps waiting because it was proposed more than once: another copy may
-        have been accepted.
+        If the batch was proposed more than once, another copy may have been accepted.  In that
+        case, keep it waiting and return False.
         """
         batch = self._batches.get(sequence)
         if batch is not None and batch.repeated:
@@ -323,12 +335,15 @@ class Proposals:
         return True
 
     def unanswered(self, sequence: int) -> bytes | None:
-        """Return the encoding of a batch, or None if it was answered."""
+        """Return the encoding of a batch in flight, or None if the batch has completed."""
         batch = self._batches.get(sequence)
         return None if batch is None else batch.data
 
     def unresolved(self, older_than: float = 0.0) -> list[tuple[int, bytes]]:
-        """Return the batches that were last proposed ``older_than`` seconds ago, or earlier."""
+        """Return the batches last proposed at least ``older_than`` seconds ago, for a retry.
+
+        This marks them as proposed again.
+        """
         now = self.seconds()
         again = [batch for batch in self._batches.values() if now - batch.proposed >= older_than]
         for batch in again:
@@ -337,7 +352,7 @@ class Proposals:
         return [(batch.sequence, batch.data) for batch in again]
 
     def tick(self) -> None:
-        """Answer timed-out commands: Unavailable if never proposed, otherwise OutcomeUnknown."""
+        """Fail timed-out commands: Unavailable if never proposed, otherwise OutcomeUnknown."""
         self._give_up(
             self.seconds(),
             Unavailable("the command could not be proposed in time, and was not carried out"),
@@ -348,9 +363,10 @@ class Proposals:
         )
 
     def answer_repeatable(self, reason: str) -> None:
-        """Let the clients that can repeat their commands do so at another node.
+        """Fail the retryable requests early, so that their clients can try another node.
 
-        The commands keep their places, because later ones of their clients may depend on them.
+        The commands themselves stay queued or in flight, because the same clients' later commands
+        may depend on them.
         """
         error = OutcomeUnknown(f"{reason}; the command may still take effect")
         proposed = [each for batch in self._batches.values() for each in batch.requests]
@@ -369,7 +385,7 @@ class Proposals:
         self._answer(self._drop_queued(math.inf), error)
 
     def _give_up(self, now: float, unproposed: Unavailable, unknown: OutcomeUnknown) -> None:
-        """Answer the commands whose deadline is ``now`` or earlier."""
+        """Fail the commands whose deadline is ``now`` or earlier."""
         queued = self._drop_queued(now)
         due = [batch for batch in self._batches.values() if batch.deadline <= now]
         for batch in due:
@@ -400,7 +416,7 @@ class Proposals:
 
 
 def _is_repeatable(commands: Sequence[Command]) -> bool:
-    """Tell whether the client can retry these commands at another node."""
+    """Return whether the client can safely retry these commands on another node."""
     for each in commands:
         if isinstance(each, (Once, GrantUnused)):
             return True
@@ -418,10 +434,11 @@ def _count_parts(commands: Sequence[Command]) -> int:
 
 
 def _rest_of(request: QueuedCommands, results: list[Any], complete: Complete) -> QueuedCommands:
-    """Return the commands of ``request`` after the first ones, which have ``results``."""
+    """Return a request for the remaining commands, given the ``results`` of the first ones."""
     rest = decode_commands(request.count, request.data)[len(results) :]
     answer = request.done
-    if isinstance(answer, _Continued):  # one callback within the other could exceed the stack
+    # Flatten the callbacks.  Nesting one for each postponement could overflow the stack.
+    if isinstance(answer, _Continued):
         results = answer.results + results
         complete = answer.complete if complete is call_back else complete
         answer = answer.done
@@ -430,7 +447,7 @@ def _rest_of(request: QueuedCommands, results: list[Any], complete: Complete) ->
 
 
 class _Continued(Struct):
-    """The callback of a request whose first commands have their results already."""
+    """The callback of a partly applied request.  It prepends the results received earlier."""
 
     results: list[Any]
     done: Done

@@ -1,13 +1,15 @@
-"""Renewals of leases that need no entry of the log.
+"""Lease renewals that bypass the Raft log.
 
-A new leader gives each lease its whole time again, so only the leader must know of a renewal.  A
-node sends its clients' renewals to the leader in rounds.  The leader first confirms that it still
-leads, as for a read.  Any later leader is therefore elected after the client has asked, and this
-one has applied all ends of leases that earlier leaders have appended.
+A new leader gives each lease its full TTL again, so only the current leader needs to know about a
+renewal.  Each node sends its clients' renewals to the leader in batches, called rounds.  The leader
+first confirms that it is still the leader, as it does for a linearizable read.  This guarantees
+that any later leader is elected after the client's request, and that this leader has applied every
+lease revocation and expiry that earlier leaders appended.
 
-The leader confirms only the renewal of a lease that is alive, and whose end it has not proposed.
-Every other renewal goes through the log, as all do below cluster version 4: also if the tokens or
-the leader have changed, or if no answer comes.  The applied state then decides about it.
+The leader accepts a renewal only if the lease is alive and its expiry has not been proposed.  Any
+other renewal falls back to the log, where the state machine decides.  So do all renewals below
+cluster version 4, and those in flight when the tokens or the leader change, or when no reply
+arrives.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ UNDELAYED_ROUNDS_MAX = 1024
 
 
 class _Request(Struct):
-    """The arguments of :meth:`Renewals.add`, and its time."""
+    """The arguments of a call to :meth:`Renewals.add`, and the time of that call."""
 
     commands: Sequence[KeepAlive]
     done: Done
@@ -43,11 +45,12 @@ class _Request(Struct):
 
 @define
 class Pacing:
-    """Decides whether renewals wait for the next tick, to share their round with later ones.
+    """Decides whether to delay renewals until the next tick, to batch them with later ones.
 
-    A round costs more than a renewal, so a fleet of clients needs shared rounds.  But a program
-    that renews its leases one after the other sends nothing while it waits.  After each delay that
-    has gathered nothing, twice as many rounds are therefore sent at once.
+    A round costs more than a single renewal, so batching matters when there are many clients.  But
+    it only slows down a program that renews its leases sequentially, because that program sends
+    nothing while it waits.  So each time a delay fails to collect more renewals, the number of
+    following rounds that are sent without delay is doubled.
     """
 
     tick: float
@@ -63,11 +66,13 @@ class Pacing:
         self._undelayed = max(0, self._undelayed - 1)
 
     def is_fleet(self, spread: float) -> bool:
-        """Tell whether renewals that arrive within ``spread`` seconds come from many programs."""
+        """Return whether renewals spread over ``spread`` seconds suggest many separate clients."""
         return spread >= self.tick / 4
 
     def sent_with_tick(self, now: float, spread: float) -> None:
-        """Record a delayed round, whose renewals have arrived within ``spread`` seconds."""
+        """Record a delayed round, whose first and last renewals arrived ``spread``
+        seconds apart.
+        """
         self._sent_at = now
         if self.is_fleet(spread):
             self._back_off = 1
@@ -86,12 +91,13 @@ class Renewals:
     waiting: int = field(default=0, init=False)
     _queue: list[_Request] = field(factory=list, init=False)
     _is_due: bool = field(default=False, init=False)
-    """Whether the queue is sent in this iteration of the reactor."""
+    """Whether to send the queued renewals in this reactor iteration, rather than at the
+    next tick."""
     _rounds: dict[bytes, list[_Request]] = field(factory=dict, init=False)
-    """The rounds without an answer by their names, the oldest first."""
+    """The rounds that are waiting for the leader's reply, by round name, oldest first."""
     _count: int = field(default=0, init=False)
     _gathered: list[RenewalRequest] = field(factory=list, init=False)
-    """The rounds that this leader confirms together, with the heartbeats of its next tick."""
+    """On the leader: the rounds to confirm together, using the next tick's heartbeats."""
 
     # -- for the clients of this node ------------------------------------------------------------
 
@@ -161,7 +167,7 @@ class Renewals:
                 self._propose(request)
 
     def propose_all(self) -> None:
-        """Let all renewals without an answer go through the log."""
+        """Fall back to the Raft log for all renewals that are queued or in flight."""
         rounds = [*self._rounds.values(), self._queue]
         self._rounds = {}
         self._queue = []
@@ -194,7 +200,8 @@ class Renewals:
             )
 
     def _renew(self, caught_up: None, request: RenewalRequest, term: int) -> None:
-        # A node that was deposed meanwhile may have got the read index from its successor.
+        # Check the term again.  If this node was deposed in the meantime, the read index may have
+        # come from its successor, and does not prove that this node leads.
         raft = self.context.raft
         if raft.is_leader and raft.term == term and request.tokens == self.proposals.tokens:
             self._reply(request, tuple([self.expiry.renew(each, term) for each in request.leases]))

@@ -1,4 +1,4 @@
-"""The remaining time of a lease.  Only the leader measures it, so other nodes ask the leader."""
+"""Looks up a lease's remaining TTL.  Only the leader tracks it, so other nodes ask the leader."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from uring.raft_node.peers.messages import LeaseTimeReply, LeaseTimeRequest
 from uring.raft_node.requests.availability import ServingStatus
 
 SINCE_VERSION = 3
-"""The first cluster version whose programs know these messages."""
+"""The first cluster version in which all members understand LeaseTimeRequest."""
 REPEAT_SECONDS = 0.5
 WAITING_MAX = 10_000
 
@@ -41,7 +41,7 @@ class RemainingLeaseTime:
     _numbers: Iterator[int] = field(factory=count, init=False)
 
     def seconds_left(self, lease: int) -> Deferred[float | None]:
-        """See Engine."""
+        """Return the lease's remaining seconds; see Engine."""
         context = self.context
         state = self.context.directory.state
         now = context.clock.seconds()
@@ -83,7 +83,9 @@ class RemainingLeaseTime:
             context.mesh.send(leader, [request])
 
     def on_request(self, request: LeaseTimeRequest) -> None:
-        """Answer as the leader.  Other nodes ignore the request, and the sender repeats it."""
+        """Reply if this node is the leader.  Otherwise ignore the request; the sender
+        will retry.
+        """
         if not self.context.raft.is_leader:
             return
         left = self.expiry.seconds_left(int.from_bytes(request.lease))

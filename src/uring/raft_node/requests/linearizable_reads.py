@@ -1,4 +1,7 @@
-"""Linearizable reads: reads that wait share one ReadIndex request at a time (thesis 6.4)."""
+"""Linearizable reads using Raft's ReadIndex (thesis 6.4).
+
+At most one ReadIndex request is in flight.  All reads that arrive meanwhile share the next one.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from uring.raft_node.settings import NodeSettings
 
 
 class WaitingRead(Struct):
-    """The queries of one request.  ``deadline`` is in seconds of the node's clock."""
+    """The queries of one request.  ``deadline`` is in seconds on the node's clock."""
 
     queries: Sequence[Query]
     done: Done
@@ -25,7 +28,7 @@ class WaitingRead(Struct):
 
 @define
 class Round:
-    """Reads that share one ReadIndex request; ``index`` is set by the leader's answer."""
+    """The reads that share one ReadIndex request.  ``index`` is -1 until the leader replies."""
 
     context: bytes
     reads: list[WaitingRead]
@@ -38,11 +41,14 @@ class LinearizableReads:
     settings: NodeSettings
     incarnation: int
     caught_up_at: float = field(default=float("-inf"), init=False)
-    """A time up to which this node has applied all that was committed: when the newest read index
-    was requested that it has reached."""
+    """The last time at which this node is known to have been up to date.
+
+    This is when it requested the newest read index that it has since reached, so it has applied
+    everything that was committed before then.
+    """
     waiting: int = field(default=0, init=False)
     confirmations: int = field(default=0, init=False)
-    """How many read indexes a leader has confirmed."""
+    """The number of read indexes that a leader has confirmed to this node."""
     _queue: list[WaitingRead] = field(factory=list, init=False)
     _asking: Round | None = field(default=None, init=False)
     _confirmed: list[Round] = field(factory=list, init=False)
@@ -51,7 +57,7 @@ class LinearizableReads:
     def add(
         self, queries: Sequence[Query], done: Done, now: float, check: Check | None = None
     ) -> None:
-        """Let ``queries`` wait for the next read index, if there is room for all of them."""
+        """Queue ``queries`` for the next read index, or fail them all if too many are waiting."""
         if self.waiting + len(queries) <= self.settings.waiting_commands:
             self.waiting += len(queries)
             deadline = now + self.settings.request_timeout
@@ -61,7 +67,10 @@ class LinearizableReads:
             call_back(done, [error] * len(queries))
 
     def tokens_changed(self) -> None:
-        """Refuse the queries that the new tokens forbid; they are answered with the others."""
+        """Refuse the queries that the new tokens forbid.
+
+        Their errors are delivered later, together with the results of the request's other queries.
+        """
         asking = [] if self._asking is None else [self._asking]
         for reads in (self._queue, *[each.reads for each in (*asking, *self._confirmed)]):
             for read in reads:
@@ -75,11 +84,11 @@ class LinearizableReads:
 
     @property
     def is_index_needed(self) -> bool:
-        """Whether reads wait for a read index that was not requested, or not confirmed yet."""
+        """Whether any reads are waiting for a read index to be requested or confirmed."""
         return self._asking is not None or bool(self._queue)
 
     def next_context(self, now: float) -> bytes | None:
-        """Return the context of the ReadIndex request to send now, or None if none is needed."""
+        """Return the context (a unique ID) of the ReadIndex request to send now, or None."""
         asking = self._asking
         if asking is None:
             if not self._queue:
@@ -88,19 +97,20 @@ class LinearizableReads:
             self._queue = []
         elif now - asking.asked < self.settings.election / 2:
             return None
-        # A delayed answer to an earlier request must not serve a later read.
+        # Give each request a new context, so that a delayed reply to an earlier request cannot
+        # serve a later read.
         self._rounds += 1
         asking.asked = now
         asking.context = b"%d.%d" % (self.incarnation, self._rounds)
         return asking.context
 
     def ask_again(self) -> None:
-        """Repeat the current request at once, because the leader or its connection is new."""
+        """Make the request in flight due for a retry, after a leader change or a reconnect."""
         if self._asking is not None:
             self._asking.asked = float("-inf")
 
     def confirm(self, context: bytes, index: int) -> None:
-        """Take the read index: everything that was committed before the request is up to it."""
+        """Record the leader's reply: ``index`` covers all entries committed before the request."""
         asking = self._asking
         if asking is not None and asking.context == context:
             asking.index = index

@@ -1,4 +1,4 @@
-"""Proposing batches of commands: to this node if it leads, otherwise through the leader."""
+"""Proposes command batches: directly on the leader, and otherwise by forwarding them to it."""
 
 from __future__ import annotations
 
@@ -23,19 +23,22 @@ class Proposer:
     serving: ServingStatus
     outgoing: OutgoingMessages
     _forwarded: list[Forward] = field(factory=list, init=False)
-    """The batches of other nodes that were received since the last turn."""
+    """The batches that other nodes have forwarded since the Raft loop last ran."""
     _postponed: list[tuple[int, bytes]] = field(factory=list, init=False)
-    """Ascending: the batches that the leader did not accept, during a transfer or for their size,
-    and all later ones."""
+    """The (sequence number, batch) pairs to propose again later, in ascending order.
+
+    These are the batches that the leader dropped, because of a leadership transfer or their size,
+    and all later batches, which must not overtake them.
+    """
     _next_attempt: float = field(default=0.0, init=False)
-    """When a follower proposes these batches again."""
+    """When a follower next retries the postponed batches."""
     _leader: int = field(default=0, init=False)
-    """The leader that the unanswered batches were last proposed to."""
+    """The ID of the leader to which the batches in flight were last proposed."""
 
     def propose_new(self) -> None:
-        """Propose the received batches, and new ones of this node.
+        """Propose the batches that other nodes have forwarded, then this node's new batches.
 
-        If the leader has changed, the unanswered ones come before these.
+        After a leader change, this node's batches in flight are proposed again before its new ones.
         """
         if self._forwarded:
             self._propose_received()
@@ -47,14 +50,14 @@ class Proposer:
             self._propose(*batch)
 
     def propose_again(self) -> None:
-        """Repeat the unanswered batches.  Each keeps its sequence number, and applies only once."""
+        """Retry all batches in flight.  Their sequence numbers ensure that each is applied once."""
         self._postponed.clear()
         if self.context.runner.is_running and self.context.raft.leader_id:
             for sequence, batch in self.proposals.unresolved():
                 self._propose(sequence, batch)
 
     def tick(self) -> None:
-        """Repeat the batches that may be lost, and those that the leader did not accept."""
+        """Retry the batches that may have been lost, and those that the leader did not accept."""
         context = self.context
         raft = self.context.raft
         is_too_early = context.clock.seconds() < self._next_attempt
@@ -72,7 +75,8 @@ class Proposer:
         raft = self.context.raft
         leader = raft.leader_id
         if self._postponed:
-            self._postponed.append((sequence, batch))  # writes keep their order
+            # Queue behind the postponed batches, to keep the writes in order.
+            self._postponed.append((sequence, batch))
         elif raft.is_leader:
             try:
                 raft.propose(batch)
@@ -83,13 +87,15 @@ class Proposer:
         elif leader:
             forward = Forward(to=leader, from_=context.id, sequence=sequence, batch=batch)
             context.mesh.send(leader, [forward])
-        # Without a leader the batch waits for the next one.
+        # If there is no leader, the batch is proposed again once one is elected.
 
     def on_forward(self, message: Forward) -> None:
         self._forwarded.append(message)
 
     def _propose_received(self) -> None:
-        """Propose the received batches together: each follower gets them in one message."""
+        """Propose all forwarded batches together, so that each follower gets them in one
+        message.
+        """
         forwarded, self._forwarded = self._forwarded, []
         allowed = [each for each in forwarded if not self.serving.refuses(each)]
         if allowed:
@@ -100,12 +106,14 @@ class Proposer:
         try:
             last = raft.propose(*[each.batch for each in messages])
         except ProposalDropped as dropped:
-            if len(messages) > 1:  # some of them may be accepted
+            # Retry the batches individually, since some of them may still be accepted.
+            if len(messages) > 1:
                 for each in messages:
                     self._propose_forwarded([each])
                 return
             (message,) = messages
-            # During a leadership transfer, the sender repeats the batch for the next leader.
+            # During a leadership transfer, reply NotLeader, so that the sender retries the batch
+            # with the next leader.
             is_overloaded = raft.is_leader and not raft.status().lead_transferee
             refusal = ForwardRefused(
                 to=message.from_,
@@ -120,7 +128,7 @@ class Proposer:
                 self.outgoing.awaited(each.from_, last)
 
     def on_forward_refused(self, message: ForwardRefused) -> None:
-        """Fail a refused batch, unless it can wait.  Later ones then wait, too."""
+        """Fail a batch that the leader has refused, or postpone it along with all later batches."""
         if message.code == Overloaded.code:
             reason = f"the leader accepts no commands at the moment: {message.detail}"
             self.proposals.refuse(message.sequence, Overloaded(reason))
@@ -129,7 +137,7 @@ class Proposer:
             if not self.serving.is_member:
                 self.proposals.refuse(message.sequence, NotMember(message.detail))
         batch = self.proposals.unanswered(message.sequence)
-        # After a change of the leader, the batch was sent to the new one as well.
+        # Ignore a refusal from a previous leader: the batch has also been sent to the new one.
         if batch is not None and message.from_ == self.context.raft.leader_id:
             insort(self._postponed, (message.sequence, batch))
             delay = self.context.settings.election / 4

@@ -1,11 +1,11 @@
-"""Queries of the present state, and computations for the APIs.  Slow ones run in a thread.
+"""Runs queries against the local state, and computations for the APIs.  Slow ones use a thread.
 
-The work of a query is not known in advance.  So it begins in the reactor or in the reader's thread,
-each with a small budget.  If that is not enough, it begins again at the next place, and finally in
-the scanner's thread, where it delays only other long queries.
+A query's cost is not known in advance, so it starts in the reactor or in the reader thread, each of
+which has a small work budget.  A query that exceeds its budget is restarted at the next level:
+reactor, reader thread, and finally scanner thread, where it delays only other long queries.
 
-A thread that computes without a pause keeps the interpreter lock for 5 ms whenever the reactor
-wants it, which is after every system call.  The switch interval is therefore shorter meanwhile.
+A CPU-bound thread holds the GIL for 5 ms every time the reactor needs it back, which is after every
+system call.  The interpreter's switch interval is therefore shortened while such a thread runs.
 """
 
 from __future__ import annotations
@@ -42,19 +42,22 @@ from uring.raft_node.store.view import StateView
 T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
 QUICK_KEYS = 100
-"""Ranges with a higher limit are read in a thread, unless they stay within SMALL_BUDGET."""
+"""The highest key limit for which a range read gets the full REACTOR_BUDGET."""
 QUICK_PARTS = 400
-"""Transactions with more comparisons and operations always are."""
+"""A transaction with more comparisons and operations than this always runs in a thread."""
 SMALL_BUDGET = Budget(keys=QUICK_KEYS, size=128 << 10)
-"""A thread must wait until the pending changes are written, which a short list need not."""
+"""The budget for trying a potentially large range read in the reactor first.
+
+Most ranges turn out to be short, and a thread would have to wait for pending changes to be written.
+"""
 REACTOR_BUDGET = Budget(keys=1000, size=2 << 20)
 READER_BUDGET = Budget(keys=20_000, size=8 << 20)
 SCANS_MAX = 256
-"""Requests that wait for the scanner."""
+"""The maximum number of requests that may be queued for the scanner thread."""
 KEYS_AT_ONCE = 64
-"""Single keys are read together, until they are this many."""
+"""The number of single-key reads to combine into one batch."""
 TURN_BYTES = 8 << 20
-"""After answers of this size, which the APIs encode at once, the reactor handles other events."""
+"""The response bytes after which queries yield to the reactor, as encoding responses blocks it."""
 
 REPLACED = "it is being replaced; try again"
 
@@ -66,14 +69,16 @@ _is_allowed = False
 
 
 def allow_short_switch_interval() -> None:
-    """Allow changes of the interpreter's switch interval.  For a node with a process of its own."""
+    """Allow changes to the interpreter's switch interval.  Call it only if the node owns the
+    process.
+    """
     global _is_allowed
     _is_allowed = True
 
 
 @contextmanager
 def short_switch_interval() -> Iterator[None]:
-    """Let the threads of this process take short turns meanwhile."""
+    """Shorten the interpreter's thread switch interval for the duration of the block."""
     global _users
     if not _is_allowed:
         yield
@@ -91,7 +96,7 @@ def short_switch_interval() -> Iterator[None]:
 
 
 def _is_slow(query: Query | Op) -> bool:
-    """Tell whether a query is too much for the reactor, whichever keys exist."""
+    """Return whether a query is too expensive for the reactor, regardless of which keys exist."""
     if type(query) is Txn:
         ops = (*query.then, *query.otherwise)
         return count_parts(query) > QUICK_PARTS or any(map(_is_slow, ops))
@@ -99,7 +104,7 @@ def _is_slow(query: Query | Op) -> bool:
 
 
 def _is_open_ended(query: Query | Op) -> bool:
-    """Tell whether a query visits many keys if they exist."""
+    """Return whether a query may visit many keys, depending on how many exist in its range."""
     if type(query) is Txn:
         return any(map(_is_open_ended, (*query.then, *query.otherwise)))
     if type(query) is not Range or not query.end:
@@ -108,7 +113,7 @@ def _is_open_ended(query: Query | Op) -> bool:
 
 
 def _reads_single_keys(read: WaitingRead) -> bool:
-    """Tell whether each query reads the present record of one key, without options."""
+    """Return whether every query is a plain read of one key's current value, without options."""
     return not [each for each in read.queries if type(each) is not Range or each != Range(each.key)]
 
 
@@ -117,13 +122,14 @@ def _unreadable(queries: Sequence[Query], why: str) -> list[Any]:
 
 
 def _finish(queries: Sequence[Query], done: Done, result: Any) -> None:
-    if isinstance(result, Failure):  # the state was replaced meanwhile, or its disk failed
+    # The read failed because a snapshot has replaced the state, or the disk has failed.
+    if isinstance(result, Failure):
         result = _unreadable(queries, result.getErrorMessage())
     call_back(done, result)
 
 
 def _size_of(answers: Sequence[Any]) -> int:
-    """Return the size of the values in answers that are within the budget of the reactor."""
+    """Return the total bytes of the values in results that were read in the reactor."""
     size = 0
     for each in answers:
         if type(each) is RangeResult:
@@ -131,13 +137,13 @@ def _size_of(answers: Sequence[Any]) -> int:
                 size += len(item.record)
         elif type(each) is TxnResult:
             size += _size_of(each.results)
-        elif type(each) is tuple:  # a lease and its keys
+        elif type(each) is tuple:  # The result of GetLease: a lease and its keys.
             size += sum(map(len, each[1]))
     return size
 
 
 def _groups(reads: Sequence[WaitingRead]) -> Iterator[list[WaitingRead]]:
-    """Yield requests for single keys, which are read together, and each other request alone."""
+    """Group consecutive single-key requests into batches.  Yield any other request alone."""
     for is_plain, run in groupby(reads, _reads_single_keys):
         group = list[WaitingRead]()
         count = 0
@@ -157,9 +163,9 @@ class QueryRunner:
     context: Context
     cursors: Cursors = field(factory=lambda: Cursors(threading.Lock()), init=False)
     _answered: int = field(default=0, init=False)
-    """The size of the answers since the reactor was last given a pause."""
+    """The response bytes produced since queries last yielded to the reactor."""
     _later: deque[WaitingRead] = field(factory=deque, init=False)
-    """The requests that have come when that was too much."""
+    """The requests deferred to a later reactor iteration, because TURN_BYTES was exceeded."""
     _call: IDelayedCall | None = field(default=None, init=False)
     _scans: int = field(default=0, init=False)
 
@@ -190,7 +196,7 @@ class QueryRunner:
             self._call = self.context.clock.callLater(0, self._continue)
 
     def _continue(self) -> None:
-        """Run some of the requests that wait.  New ones need not wait for the others."""
+        """Run deferred requests, up to TURN_BYTES.  New requests do not queue behind the rest."""
         self._call = None
         self._answered = 0
         size = 0
@@ -204,7 +210,10 @@ class QueryRunner:
             self._continue_later()
 
     def _checked_again(self, read: WaitingRead) -> Done:
-        """Return the callback for answers from a later state, in which the token may be gone."""
+        """Wrap the callback of a deferred read, to recheck its permissions if the tokens change.
+
+        The read sees a later state, in which the client's token may have been revoked.
+        """
         access = self.context.access
         revision = self.context.access.revision
 
@@ -219,7 +228,7 @@ class QueryRunner:
     # -- in the reactor --------------------------------------------------------------------------
 
     def _run(self, reads: Sequence[WaitingRead]) -> int:
-        """Answer a group of requests, or pass it to a thread.  Return the size of the answers."""
+        """Run a group of requests, or pass it to a thread.  Return the size of the results."""
         machine = self.context.state_machine
         state = self.context.directory.state
         queries: list[Any] = [query for read in reads for query in read.queries]
@@ -234,7 +243,8 @@ class QueryRunner:
         except OverBudget:
             self._read_in_thread(queries, self._checked_again(reads[0]))
             return 0
-        except StoreFailed as problem:  # the node stops with its next write
+        # Fail only these queries.  The node's next write will stop it.
+        except StoreFailed as problem:
             answers = _unreadable(queries, str(problem))
         end = 0
         for read in reads:
@@ -276,7 +286,7 @@ class QueryRunner:
             call_back(done, _unreadable(queries, REPLACED))
 
     def complete(self, done: Done, results: Sequence[Any]) -> None:
-        """Answer with the results of commands, after reading the values that they lack."""
+        """Read the values omitted from the commands' results in a thread, then call ``done``."""
         unknown = OutcomeUnknown("the transaction was carried out, but its result was lost")
         instead = [unknown if is_incomplete(each) else each for each in results]
 
@@ -297,10 +307,10 @@ class QueryRunner:
         done: Callable[[T | Failure], None],
         thread: Thread | None = None,
     ) -> bool:
-        """Call ``work`` with a view of the state in a thread, then ``done`` with its result.
+        """Run ``work`` on a view of the state in a thread, then call ``done`` with its result.
 
-        The result may be a Failure.  Returns False, and does nothing, while the state is being
-        replaced, or if its store has failed.
+        The result may be a Failure.  Return False without doing anything if a snapshot is being
+        installed, or if the store has failed.
         """
         context = self.context
         if context.installing or context.directory.failed:
