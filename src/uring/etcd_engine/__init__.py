@@ -1,6 +1,7 @@
-"""The engine on top of an etcd cluster, which then stores all data instead of our own nodes.
+"""An engine that stores all data in an etcd cluster, instead of in uring's own Raft nodes.
 
-Start with ``engine.py``, which passes requests to ``reads.py``, ``writes.py``, ``leases.py`` and
-``watches.py``; these call etcd through ``grpc/``.  ``keepers.py`` adds the keeper, so that any
-number of processes can serve the same data side by side.
+Start with ``engine.py``, which dispatches requests to ``reads.py``, ``writes.py``, ``leases.py``
+and ``watches.py``.  Those modules call etcd through ``grpc/``.  Any number of processes can serve
+the same data, so ``keepers.py`` elects one of them to maintain partition assignments and hash
+rings.
 """

@@ -1,4 +1,4 @@
-"""The address of an etcd cluster: ``etcd://NAME@HOST:PORT,HOST:PORT/PREFIX?password-file=FILE``."""
+"""Parses etcd addresses: ``etcd://NAME@HOST:PORT,HOST:PORT/PREFIX?password-file=FILE``."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from uring.utils.inputs.files import expand, read_secret
 from uring.utils.runtime.endpoints import SECURE, endpoint
 
 SCHEMES = {"etcd://": "", "etcds://": SECURE}
-"""The schemes, and what the endpoints begin with; the second one stands for TLS."""
+"""Maps each URL scheme to the prefix for its endpoints.  ``etcds://`` means TLS."""
 DEFAULT_PREFIX = "/uring/"
 _FILES = ("ca", "cert", "key", "password-file")
 _PASSWORD = re.compile(r"(?<=://)([^:@/?\[]*):(?:[^/?]*|(?![0-9]+[,/?]).*)@", re.DOTALL)
-"""The name and the password, even if that has characters that should have been escaped."""
+"""Matches ``NAME:PASSWORD@`` in an address, even if the password has unescaped characters."""
 
 
 @frozen
 class Login:
-    """A user of etcd."""
+    """The credentials of an etcd user."""
 
     name: str
     password: str = field(default="", repr=False)
     password_file: str | None = None
 
     def read_password(self) -> str:
-        """Return the password that the file has now, if there is one.  Raises ValueError."""
+        """Return the password, rereading ``password_file`` if there is one.  Raises ValueError."""
         if self.password_file is None:
             return self.password
         return read_secret(self.password_file, "password-file")
@@ -37,24 +37,24 @@ class Login:
 @frozen
 class EtcdAddress:
     endpoints: tuple[str, ...]
-    """As :func:`uring.utils.runtime.endpoints.endpoint` returns them."""
+    """The members' endpoints, normalized by :func:`uring.utils.runtime.endpoints.endpoint`."""
     prefix: bytes
-    """All keys of uring begin with this."""
+    """The prefix of all of uring's keys in etcd."""
     ca: str | None = None
-    """The file of the authority that has signed the certificates of etcd."""
+    """The path of the CA certificate that etcd's certificates are verified against."""
     certificate: tuple[str, str] | None = None
-    """The files of our own certificate and its key, if etcd requires one."""
+    """The paths of the client certificate and its private key, if etcd requires one."""
     login: Login | None = None
 
     def with_defaults(self, ca: str | None, certificate: tuple[str, str] | None) -> EtcdAddress:
-        """Return the address with these files, unless it names others."""
+        """Return a copy that uses ``ca`` and ``certificate`` where the address specifies none."""
         return evolve(self, ca=self.ca or ca, certificate=self.certificate or certificate)
 
 
 def parse(text: str) -> EtcdAddress:
-    """Return the address in ``text``.  Raises ValueError, which never shows a password.
+    """Parse an etcd address.  Raises ValueError, whose message never includes the password.
 
-    The paths of files become absolute, because they are read again later.
+    File paths are made absolute, because the files are read again later.
     """
     scheme = next((each for each in SCHEMES if text.startswith(each)), None)
     if scheme is None:
@@ -79,7 +79,7 @@ def parse(text: str) -> EtcdAddress:
 
 
 def without_password(text: str) -> str:
-    """Return an address as it can be shown."""
+    """Return the address with its password masked, so that it is safe to display."""
     return re.sub(r"(?<=password=)[^&]*", "***", _PASSWORD.sub(r"\1:***@", text))
 
 

@@ -1,4 +1,4 @@
-"""The known state of the etcd cluster: its revision, and the tokens of uring's clients."""
+"""What this process knows about the etcd cluster: its revision, and uring's access tokens."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.translation import Translation
 
 CURRENT_SECONDS = 3.0
-"""After this time without an answer of etcd, nothing is served from memory."""
+"""The seconds without a response from etcd after which cached data is no longer served."""
 
 
 @define
 class State:
-    """Keys that were read from etcd, as a state that the keyspace can read.
+    """An in-memory set of keys that were read from etcd, for use by the keyspace's functions.
 
     Implements :class:`uring.core.keyspace.state.Readable`.
     """
 
     _items: dict[bytes, bytes]
     _names: list[bytes] = field(init=False)
-    """In ascending order."""
+    """The keys of ``_items``, in ascending order."""
 
     def __attrs_post_init__(self) -> None:
         self._names = sorted(self._items)
@@ -63,7 +63,9 @@ class State:
         return (name for name, _ in self.iterate(prefix, start, stop))
 
     def close(self) -> None:
-        """Views of our own state are closed, too."""
+        """Do nothing.  Callers also use this interface for a node's state views, which need
+        closing.
+        """
 
 
 @define(eq=False)
@@ -71,31 +73,35 @@ class Cluster:
     channel: Channel
     names: Translation
     seconds: Callable[[], float]
-    """Reads a monotonic clock."""
+    """Returns the time of a monotonic clock, in seconds."""
     access: Access = field(factory=lambda: Access(is_current=False), init=False)
     header: m.ResponseHeader = field(factory=m.ResponseHeader, init=False)
-    """That of the response with the highest revision."""
+    """The header of the response with the highest revision so far."""
     tokens_valid_at: int = field(default=0, init=False)
-    """The highest revision at which the tokens were certainly those of ``access``."""
+    """The highest revision at which the tokens in ``access`` are known to have been current."""
     problem: UringError | None = field(default=None, init=False)
-    """Why the last :meth:`catch_up` has failed."""
+    """The error of the last :meth:`catch_up`, or None if it succeeded."""
     _answered_at: float = field(default=float("-inf"), init=False)
     _waiting: list[Deferred[None]] = field(factory=list, init=False)
-    """Callers of :meth:`catch_up` whose read has not begun."""
+    """The callers of :meth:`catch_up` that are waiting for the next read to start."""
     _is_reading: bool = field(default=False, init=False)
 
     def is_current(self, elections: int = 1) -> bool:
         return self.seconds() - self._answered_at < elections * CURRENT_SECONDS
 
     def note(self, response: m.Response) -> int:
-        """Take note of a response, and return its revision."""
+        """Record a response's header if it is the newest, and return the response's revision."""
         header = response.header or self.header
         if header.revision >= self.header.revision:
             self.header = header
         return header.revision
 
     def catch_up(self) -> Deferred[None]:
-        """Read the tokens.  Calls during a read share the next one, which finds newer tokens."""
+        """Refresh the revision and the access tokens with a linearizable read.
+
+        Callers that arrive during a read share the next one, because the read in flight could miss
+        a token change that preceded their call.
+        """
         waiter: Deferred[None] = Deferred()
         self._waiting.append(waiter)
         if not self._is_reading:
@@ -109,7 +115,9 @@ class Cluster:
                 waiting, self._waiting = self._waiting, []
                 try:
                     await self.read_tokens()
-                except UringError as error:  # the next read would last as long, and fail, too
+                # Also fail the callers that are waiting for the next read, which would take just as
+                # long and fail too.
+                except UringError as error:
                     waiting = waiting + self._waiting
                     self._waiting = []
                     self.problem = error
@@ -122,7 +130,7 @@ class Cluster:
             self._is_reading = False
 
     async def read_tokens(self, is_stale: bool = False, **options: Any) -> m.ResponseHeader:
-        """Read the tokens, and return the header of the response.  Raises Unavailable."""
+        """Read the access tokens, and return the response's header.  Raises Unavailable."""
         request = self.names.range(Range(AUTH), is_stale)
         known = self.header.revision
         try:
@@ -134,16 +142,19 @@ class Cluster:
         if not is_stale:
             self._answered_at = self.seconds()
             self.problem = None
-            if found.header.revision < known:  # etcd was restored from a backup
+            # The revision went backwards, so etcd was restored from a backup.
+            if found.header.revision < known:
                 self.header = found.header
                 self.tokens_valid_at = 0
         self.load_tokens(found.kvs, self.note(found))
         if not is_stale:
-            self.access.is_current = True  # requests that wait for this need the tokens
+            # Set this only after loading the tokens, because requests that wait for it will use
+            # them.
+            self.access.is_current = True
         return found.header
 
     def load_tokens(self, kvs: Sequence[m.KeyValue], revision: int) -> None:
-        """Use the tokens that were read at ``revision``, unless newer ones are known."""
+        """Use the access tokens that were read at ``revision``, unless newer ones are known."""
         if revision >= self.tokens_valid_at:
             self.tokens_valid_at = revision
             self.access.load(State.of(map(self.names.item, kvs)))
@@ -151,16 +162,20 @@ class Cluster:
 
 @define(eq=False)
 class Permit:
-    """Requests that were allowed by the tokens of one revision."""
+    """A group of requests, and the revision of the access tokens that they were checked against."""
 
     access: Access
     revision: int
     check: Check | None
-    """None for the requests of the engine itself, which need no token."""
+    """Rechecks the requests' permissions.  None for the engine's own requests, which need
+    no token."""
     requests: Sequence[Any]
 
     def renew(self) -> int:
-        """Return the revision of the present tokens.  Raises UringError if they forbid one."""
+        """Recheck the requests if the tokens have changed, and return the tokens' revision.
+
+        Raises UringError if the current tokens forbid any of the requests.
+        """
         if self.revision != self.access.revision and self.check is not None:
             for problem in filter(None, self.check(self.requests)):
                 raise problem
@@ -168,5 +183,5 @@ class Permit:
         return self.revision
 
     def of(self, requests: Sequence[Any]) -> Permit:
-        """Return the permit for some of the requests."""
+        """Return a permit for a subset of the requests."""
         return Permit(self.access, self.revision, self.check, requests)

@@ -1,4 +1,4 @@
-"""The implementation of :class:`uring.core.engine.interface.Engine` on top of an etcd cluster."""
+"""Implements :class:`uring.core.engine.interface.Engine` on top of an etcd cluster."""
 
 from __future__ import annotations
 
@@ -63,9 +63,9 @@ from uring.utils.runtime.twisted import TwistedRuntime
 T = TypeVar("T")
 TICK_SECONDS = 0.5
 HEALTH_SECONDS, VERSION_SECONDS = 2.0, 10.0
-"""The intervals in which all members are asked for their state, or only the present one."""
+"""The polling intervals for the status of all etcd members, and of the current member only."""
 REQUESTS_MAX = 10_000
-"""Requests that can wait for etcd."""
+"""The maximum number of requests that may be in flight to etcd."""
 
 
 def not_supported(what: str) -> NotSupported:
@@ -73,7 +73,7 @@ def not_supported(what: str) -> NotSupported:
 
 
 class WithoutMembers:
-    """The part of an Engine that concerns members and their disks, which etcd has instead."""
+    """The Engine methods about members and disks.  They are empty or fail, as etcd manages both."""
 
     __slots__ = ()
 
@@ -95,7 +95,7 @@ class WithoutMembers:
         return fail(not_supported("there is no disk to measure"))
 
     def stamp(self) -> None:
-        """etcd cannot count the requests, so markers end by time."""
+        """Return no stamp: etcd cannot count requests, so idempotency markers expire by time."""
 
     def is_finished(self, call: Call) -> bool:
         return False
@@ -111,19 +111,20 @@ class WithoutMembers:
 
 
 def _ignore(failure: Failure) -> None:
-    """The next tick tries again."""
+    """Swallow a UringError, because the next tick retries the operation."""
     failure.trap(UringError)
 
 
 class EtcdEngine(WithoutMembers):
-    """Raises ValueError if a file of the address cannot be used.
+    """An Engine that stores its data in etcd.
 
-    The markers of idempotency keys last for at least ``marker_seconds``.
+    The constructor raises ValueError if a file named in the address is unusable.  Idempotency keys
+    are remembered for at least ``marker_seconds``.
     """
 
     node_id = 1
     follows_all_members = True
-    """Whether the state of all members is kept up to date, and not only when it is asked for."""
+    """Whether to poll the status of all etcd members continuously, rather than only on demand."""
 
     def __init__(
         self,
@@ -156,7 +157,7 @@ class EtcdEngine(WithoutMembers):
 
     @classmethod
     def connect(cls, address: EtcdAddress, reactor: Any) -> EtcdEngine:
-        """Return the engine for a cluster, in Twisted's reactor."""
+        """Create an engine for the cluster at ``address`` that runs in a Twisted reactor."""
         return cls(address, TwistedRuntime(reactor))
 
     # -- time ------------------------------------------------------------------------------------
@@ -176,7 +177,7 @@ class EtcdEngine(WithoutMembers):
         await self.channel.close()
 
     def _tick(self) -> None:
-        """Read the tokens.  This also shows whether the present member can serve."""
+        """Refresh the access tokens, which also checks that the current etcd member can serve."""
         self._ticking = self.runtime.call_later(TICK_SECONDS, self._tick)
         self.access.is_current = self.is_current()
         self.catch_up().addErrback(_ignore)
@@ -227,7 +228,7 @@ class EtcdEngine(WithoutMembers):
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """See Engine.  Ranges of the present state have the same revision."""
+        """See Engine.  Unpaged reads of the current state all see the same revision."""
         permit = Permit(self.access, self.access.revision, check, queries)
 
         async def run() -> list[Any]:
@@ -250,7 +251,9 @@ class EtcdEngine(WithoutMembers):
     def _run(
         self, work: Callable[[], Coroutine[Any, Any, Sequence[Any]]], count: int, done: Done
     ) -> None:
-        """Pass ``count`` answers to ``done``."""
+        """Run ``work`` and pass its ``count`` results to ``done``, unless too many are in
+        flight.
+        """
         if self._under_way >= REQUESTS_MAX:
             problem = Overloaded("too many requests are waiting for etcd; try again later")
             done([problem] * count)
@@ -264,7 +267,7 @@ class EtcdEngine(WithoutMembers):
         Deferred.fromCoroutine(work()).addCallback(finished)
 
     async def _try(self, work: Awaitable[Any]) -> Any:
-        """Return the result of ``work``, or its error."""
+        """Return the result of ``work``, or an error value if it raises an exception."""
         try:
             return await work
         except Exception as problem:
@@ -281,9 +284,10 @@ class EtcdEngine(WithoutMembers):
         return InternalError("the request failed unexpectedly, and the reason was logged")
 
     async def _apply_with_grant(self, grant: Grant, txn: Txn, permit: Permit) -> list[Any]:
-        """Send the two commands of a lock at once, so that etcd can commit them together.
+        """Send a lock's lease grant and transaction concurrently, so etcd can commit them together.
 
-        If the transaction overtakes the grant, it is refused without effect, and sent again.
+        If the transaction overtakes the grant, etcd refuses it without any effect, and it is
+        retried.
         """
         granting = Deferred.fromCoroutine(self._try(self._leases.grant(grant)))
         result = await self._try(self._apply(txn, permit))
@@ -296,14 +300,19 @@ class EtcdEngine(WithoutMembers):
     async def _apply_batch(
         self, batch: Sequence[Command], permit: Permit, earlier: Sequence[Any]
     ) -> Sequence[Any]:
-        """Return the results of commands that follow others with the results ``earlier``."""
+        """Apply ``batch``, and return its results.  ``earlier`` has the preceding commands'
+        results.
+        """
         if earlier and isinstance(earlier[-1], Unavailable):
-            return [earlier[-1]] * len(batch)  # each one would wait for etcd as long again
+            # Etcd is unavailable.  Fail the remaining commands now, rather than let each one time
+            # out.
+            return [earlier[-1]] * len(batch)
         if len(batch) == 1:
             return (await self._try(self._apply(batch[0], permit.of(batch), bool(earlier))),)
         try:
             return await self._writes.apply(batch, permit.of(batch))
-        except (Refusal, Repeated) as problem:  # which may concern only one of them
+        # The problem may affect only one command, so retry the commands individually below.
+        except (Refusal, Repeated) as problem:
             is_in_doubt = isinstance(problem, Repeated)
         except Exception as problem:
             return [self._answer_for(problem)] * len(batch)
@@ -327,7 +336,9 @@ class EtcdEngine(WithoutMembers):
         if isinstance(command, KeepAlive):
             return await self._leases.keep_alive(command.lease)
         if isinstance(command, Revoke):
-            if not has_read_tokens:  # they are not compared when etcd deletes the keys
+            # Refresh the tokens first.  Unlike a transaction, a revocation cannot be made
+            # conditional on them.
+            if not has_read_tokens:
                 await self.catch_up()
             if isinstance(command, RevokeWithin):
                 _, names = await self._leases.read(command.lease)
@@ -367,7 +378,7 @@ class EtcdEngine(WithoutMembers):
     # -- information -----------------------------------------------------------------------------
 
     def require(self, permission: Permission) -> None:
-        """See Engine.  The engine itself needs no token."""
+        """Allow everything: direct callers of the engine need no token.  See Engine."""
 
     @property
     def is_remote(self) -> bool:
@@ -423,12 +434,19 @@ def _no_warnings(last: float) -> dict[str, Any]:
 
 
 def _is_present_range(query: Query) -> bool:
-    """If one revision is not available, etcd refuses all reads that are sent with it."""
+    """Return whether ``query`` is an unpaged read of the current state, which can be batched.
+
+    Reads of past revisions are sent separately, because etcd refuses a whole transaction if one of
+    its revisions is unavailable.
+    """
     return isinstance(query, Range) and not query.revision and not reads.is_paged(query)
 
 
 def _only_check(command: Command) -> Compare | None:
-    """Return the comparison of a transaction that a read can replace if it holds, as in Unlock."""
+    """Return the comparison of a transaction that does nothing if it holds, as in Unlock.
+
+    Such a transaction can first be tried as a read.  Return None for any other command.
+    """
     match command:
         case Txn((Compare(_, "create", "=", _, b"") as compare,), ()):
             return compare

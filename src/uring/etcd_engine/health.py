@@ -1,4 +1,4 @@
-"""The state of etcd's members: the leader, the alarms, and the size of their databases."""
+"""Monitors etcd's members: their leader, their alarms, and the size of their databases."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from uring.utils.runtime.http import HttpClient
 from uring.utils.runtime.network import NoResponse
 
 NEARLY_FULL = 0.8
-"""The share of the quota from which a database is reported."""
+"""The fraction of its quota at which an etcd database is reported as nearly full."""
 METRICS_SECONDS = 60.0
 METRICS_TIMEOUT_SECONDS = 2.0
 _GAUGE = re.compile(rb"^(etcd_\w+) (-?[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]{1,2})?)\n", re.MULTILINE)
@@ -32,18 +32,18 @@ _CRASHES_ON_CANCEL = re.compile(r"3\.5\.[0-4]\b")
 
 @define
 class MemberStatus:
-    """The last status of one endpoint.  Numbers that it has not told are 0."""
+    """The last known status of one etcd member.  Numbers that it did not report are 0."""
 
     endpoint: str
     problem: str | None = None
-    """Why it has not answered."""
+    """The error of the last status request, or None if it succeeded."""
     version: str | None = None
     is_learner: bool = False
     has_leader: bool | None = None
     alarms: tuple[str, ...] = ()
     database_bytes: int = 0
     used_bytes: int = 0
-    """The size of the database after a defragmentation."""
+    """The size that the database would have after defragmentation."""
     quota_bytes: int = 0
 
     @property
@@ -58,7 +58,7 @@ class Health:
     members: dict[str, MemberStatus] = field(init=False)
     leader: int = field(default=0, init=False)
     is_full: bool = field(default=False, init=False)
-    """Whether etcd has the alarm NOSPACE."""
+    """Whether etcd has raised its NOSPACE alarm."""
     _metrics_at: dict[str, float] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -66,12 +66,14 @@ class Health:
 
     @property
     def crashes_on_cancel(self) -> bool:
-        """Whether the present member is, or may be, one of etcd 3.5.0 to 3.5.4."""
+        """Whether the current member may run etcd 3.5.0 to 3.5.4, which crash on a
+        cancelled read.
+        """
         version = self.members[self._channel.endpoint].version
         return version is None or _CRASHES_ON_CANCEL.match(version) is not None
 
     async def refresh(self) -> None:
-        """Ask all members."""
+        """Refresh the status of all members concurrently."""
         tasks = [self._runtime.start(self._ask_all(each)) for each in self.members.values()]
         try:
             for task in tasks:
@@ -81,13 +83,14 @@ class Health:
                 task.cancel()
 
     async def refresh_present(self) -> None:
-        """Ask only the member that serves this process, and not for its metrics."""
+        """Refresh the status of only the member that this process uses, without its metrics."""
         await self._ask(self.members[self._channel.endpoint])
 
     async def refuse_if_full(self) -> None:
-        """Raise Refusal during the alarm NOSPACE, instead of sending a write.
+        """Raise Refusal if the NOSPACE alarm is still active, so that the write is never sent.
 
-        etcd overlooks puts in nested transactions, and its own refusal leaves the outcome open.
+        etcd's own check misses puts in nested transactions, and its refusal leaves the outcome
+        unknown.
         """
         await self.refresh_present()
         if self.is_full:
@@ -97,7 +100,7 @@ class Health:
         await self._ask(member)
         if member.problem is not None:
             return
-        # Before etcd 3.6, only the metrics have the quota.
+        # Before etcd 3.6, the quota is available only from the metrics endpoint.
         now = self._runtime.seconds()
         is_status_denied = not member.version
         if is_status_denied or now >= self._metrics_at.get(member.endpoint, now):
@@ -111,7 +114,7 @@ class Health:
                     member.has_leader = bool(found.get(_HAS_LEADER, 1))
 
     async def _read_metrics(self, endpoint: str) -> dict[str, float]:
-        """Return etcd's own metrics without labels, which it serves at the port for clients."""
+        """Fetch etcd's unlabelled Prometheus metrics, which it serves on its client port."""
         http = HttpClient(self._runtime, self._channel.dialer)
         once = {"Connection": "close"}
         found = await http.request(endpoint, "GET", "/metrics", once, None, METRICS_TIMEOUT_SECONDS)
@@ -123,7 +126,8 @@ class Health:
                 self._take(
                     member, await self._channel.call_at(member.endpoint, methods.STATUS, m.Empty())
                 )
-            except Refusal:  # some releases show the status only to root
+            # Some etcd releases show the status only to root, so fall back to listing the alarms.
+            except Refusal:
                 member.version = ""
                 request = m.AlarmRequest()
                 found = await self._channel.call_at(member.endpoint, methods.LIST_ALARMS, request)
@@ -133,7 +137,8 @@ class Health:
             member.has_leader = None
             if errors.NO_LEADER in member.problem:
                 member.has_leader = False
-            self._metrics_at.pop(member.endpoint, None)  # it may start with another quota
+            # Reread the metrics when the member is back, as it may restart with a different quota.
+            self._metrics_at.pop(member.endpoint, None)
         else:
             member.problem = None
         if member.endpoint == self._channel.endpoint and member.problem is None:
@@ -152,7 +157,7 @@ class Health:
     # -- reports ---------------------------------------------------------------------------------
 
     def faults(self, can_serve: bool) -> dict[str, str]:
-        """Return the faults by their codes.  Only "leader" means that etcd cannot serve."""
+        """Return a description of each fault, by code.  Only "leader" means that etcd is down."""
         faults = {}
         members = self.members.values()
         answering = [each for each in members if each.problem is None]

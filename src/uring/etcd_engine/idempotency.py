@@ -1,8 +1,8 @@
-"""Markers, by which a write with an idempotency key is applied once.
+"""Applies a write with an idempotency key at most once, by storing a marker key in etcd.
 
-A write stores its marker, ``PREFIX/once/KEY``, in the same transaction, and compares that there is
-none yet.  The value has a hash of the command, and says which branch was taken.  Markers expire
-with their leases.
+The write's transaction checks that its marker, ``PREFIX/once/KEY``, does not exist yet, and creates
+it.  The marker's value is a hash of the command, plus the branch that the transaction took.
+Markers are attached to leases, and expire with them.
 """
 
 from __future__ import annotations
@@ -40,12 +40,15 @@ from uring.etcd_engine.translation import Translation
 from uring.utils.runtime.base import Runtime, Task
 
 KEEP_SECONDS = 60.0
-"""A marker lasts for at least this time, and for at most twice as long."""
+"""The minimum lifetime of a marker, in seconds.  The maximum is twice as long."""
 LEASE_MARKERS = 64
-"""The markers after which another lease is granted.  For each put of a user who is not root, etcd
-checks the permissions for all keys of the lease."""
+"""The number of markers after which a new lease is granted.
+
+For each put by a non-root user, etcd checks the permissions of all keys on the lease, so leases
+must stay small.
+"""
 _LEASE_IDS = 0x7572 << 48
-"""The IDs of these leases begin with "ur", so that lists of leases can leave them out."""
+"""The high bits ("ur" in ASCII) of marker lease IDs, by which lease listings filter them out."""
 _ENCODER = msgspec.msgpack.Encoder()
 _UNKNOWN = (
     "a request with this idempotency key was applied, but its result is not kept; read the keys"
@@ -77,13 +80,13 @@ class Marker:
         return m.RequestOp(request_put=m.PutRequest(self.key, value, lease))
 
     def has_succeeded(self, stored: m.KeyValue) -> bool | None:
-        """Return whether the comparisons held; None if ``stored`` is for another command."""
+        """Return whether the recorded transaction succeeded, or None if it was another command."""
         return stored.value.endswith(b"+") if stored.value[:-1] == self.digest else None
 
 
 @define(eq=False)
 class MarkerLeases:
-    """The leases of the markers of this process, which are never renewed."""
+    """Grants the leases for this process's markers.  They are replaced, and never renewed."""
 
     _channel: Channel
     _runtime: Runtime
@@ -94,7 +97,7 @@ class MarkerLeases:
     _granting: Task[None] | None = field(default=None, init=False)
 
     async def take(self, count: int) -> int:
-        """Return the lease for ``count`` more markers.  Raises Refusal and UringError."""
+        """Return the lease to attach ``count`` new markers to.  Raises Refusal and UringError."""
         while self._runtime.seconds() >= self._usable_until:
             granting = self._grant_soon()
             await granting.wait()
@@ -102,11 +105,12 @@ class MarkerLeases:
         lease = self._lease
         self._markers += count
         if self._markers >= LEASE_MARKERS:
-            self._grant_soon()  # no write waits for it
+            # Grant the next lease in the background, so that no write has to wait for it.
+            self._grant_soon()
         return lease
 
     async def drop_if_ended(self, lease: int) -> bool:
-        """Tell whether somebody has revoked a lease, and use another one then."""
+        """Return whether ``lease`` has been revoked, and if so, stop using it for new markers."""
         found = await self._channel.call(methods.TIME_TO_LIVE, m.LeaseTimeToLiveRequest(lease))
         if not found.grantedTTL and lease == self._lease:
             self._usable_until = float("-inf")
@@ -125,7 +129,9 @@ class MarkerLeases:
             await self._channel.call(methods.GRANT, request, repeatable=True)
         except Refusal as refusal:
             if not refusal.says(errors.LEASE_EXISTS):
-                raise Refusal(str(refusal)) from None  # no write is in doubt
+                # Drop ``is_repeated``: it describes the grant, and the caller's write has not been
+                # sent.
+                raise Refusal(str(refusal)) from None
         except OutcomeUnknown as error:
             raise Unavailable(f"etcd has not granted a lease in time: {error}") from None
         self._lease = lease
@@ -134,10 +140,10 @@ class MarkerLeases:
 
 
 async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) -> Any:
-    """Return the result that ``command`` had when it stored the marker.  Raises UringError.
+    """Reconstruct the result that ``command`` had when it stored the marker.  Raises UringError.
 
-    etcd cannot store it in the marker, because a transaction cannot copy values.  But the marker
-    has the revision of the write, and the history has the keys as they were before it.
+    The marker cannot hold the result, because an etcd transaction cannot copy values.  But the
+    marker has the write's revision, so the previous values can be read from etcd's history.
     """
     has_succeeded = marker.has_succeeded(stored)
     revision = stored.mod_revision
@@ -153,7 +159,7 @@ async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) 
 
     try:
         return whole([await _result(reads, op, ops[:n], revision) for n, op in enumerate(ops)])
-    except (Refusal, UringError):  # usually, etcd has compacted the revision
+    except (Refusal, UringError):  # The usual cause is that etcd has compacted the revision.
         if not all(isinstance(op, Put) for op in ops):
             raise OutcomeUnknown(_UNKNOWN) from None
         known = whole([PutResult(revision, None) for _ in ops])
@@ -161,14 +167,16 @@ async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) 
 
 
 async def _result(reads: Reads, op: Op, earlier: Sequence[Op], revision: int) -> OpResult:
-    """Return the result of an operation that came after the ``earlier`` ones of its branch."""
+    """Reconstruct the result of ``op``, which followed the ``earlier`` operations of its branch."""
     if isinstance(op, Txn):
-        raise OutcomeUnknown(_UNKNOWN)  # the marker does not have its branch
+        # The marker does not record which branch a nested transaction took.
+        raise OutcomeUnknown(_UNKNOWN)
     query = op if isinstance(op, Range) else Range(op.key, b"" if isinstance(op, Put) else op.end)
     changes = [each for each in earlier if isinstance(each, Put | DeleteRange)]
     is_changed = any(_overlap(each, query) for each in changes)
     if is_changed and query.end:
-        raise OutcomeUnknown(_UNKNOWN)  # no revision has the state in the middle of a transaction
+        # The range was read midway through the transaction, and no revision has that state.
+        raise OutcomeUnknown(_UNKNOWN)
     at = query.revision or (revision if is_changed else revision - 1)
     found = await reads.range(replace(query, revision=at))
     if isinstance(op, Put):

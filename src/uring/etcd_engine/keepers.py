@@ -1,4 +1,7 @@
-"""The keepers of partitions and rings, of which one process at a time has the active ones."""
+"""Runs the keepers, the background jobs that maintain partition assignments and hash rings.
+
+Every process runs them, but they are active only in the one that is elected as the leader.
+"""
 
 from __future__ import annotations
 
@@ -22,22 +25,23 @@ from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.errors import UringError
 
 TTL_MS = 2000
-"""The shortest lease of etcd."""
+"""The TTL of the leader's lease, which is the shortest that etcd allows."""
 PAUSE_SECONDS = 0.5
 _log = Logger(namespace="uring.etcd")
 
 
 @define(eq=False)
 class Leadership:
-    """Elects one of the processes.
+    """Elects one process as the leader, using a key with a lease.
 
-    Two leaders for a moment do no harm: keepers compare what they have read.
+    A brief overlap of two leaders is harmless, because the keepers' writes are conditional on what
+    they have read.
     """
 
     _engine: Engine
     _clock: Any
     on_grant: Callable[[int], None] = lambda lease: None
-    """Gets each lease by which this process leads."""
+    """Called with the lease ID each time this process becomes the leader."""
     _lease: int = field(default=0, init=False)
     _valid_until: float = field(default=float("-inf"), init=False)
     _running: Deferred[None] | None = field(default=None, init=False)
@@ -50,7 +54,9 @@ class Leadership:
         self._running.addErrback(_cancelled)
 
     async def stop(self) -> None:
-        """Let another process lead at once."""
+        """Stop campaigning and revoke the lease, so that another process can take over
+        immediately.
+        """
         if self._running is not None:
             self._running.cancel()
         self._valid_until = float("-inf")
@@ -115,11 +121,15 @@ class Keepers:
         await self.leadership.stop()
 
     async def _check_rings(self) -> None:
-        """A LoopingCall would install the global reactor in the program of a client."""
+        """Check the hash rings periodically.
+
+        This avoids LoopingCall, which would install Twisted's global reactor in a client's program.
+        """
         take_over = TakeOver(self._engine, self.leadership.is_leader)
         while True:
             await deferLater(self._clock, CHECK_SECONDS)
-            checked: Deferred[None] = Deferred()  # check() itself would swallow a cancellation
+            # Await a separate Deferred, because the one from check() would swallow a cancellation.
+            checked: Deferred[None] = Deferred()
             take_over.check().chainDeferred(checked)
             await checked
 

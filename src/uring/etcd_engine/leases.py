@@ -1,7 +1,7 @@
-"""Leases of etcd.
+"""Lease operations, implemented with etcd's leases.
 
-etcd knows whole seconds only.  Other programs may have leases in the same cluster: those with keys
-outside our prefix do not exist for our clients.
+etcd supports only TTLs of whole seconds.  Other programs may have leases in the same etcd cluster,
+so a lease with keys outside uring's prefix is treated as nonexistent.
 """
 
 from __future__ import annotations
@@ -27,26 +27,28 @@ from uring.etcd_engine.idempotency import is_marker_lease
 from uring.etcd_engine.reads import Reads
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
-"""Leases in one answer.  Their keys are read in one transaction."""
+"""The maximum leases per page of a listing, so that their keys fit in one etcd transaction."""
 SCAN_KEYS = 2000
 KNOWN_MAX = 20_000
 RENEWALS_MAX = 4
-"""How often a renewal is sent if the leader changes each time."""
+"""The maximum number of attempts at a renewal while etcd's leader keeps changing."""
 RENEWAL_SECONDS_MIN = 0.5
-"""The least time for which a renewal waits for one member; otherwise it is a fifth of the TTL."""
+"""The minimum timeout of one renewal attempt, in seconds.  It is normally a fifth of the TTL."""
 
 
 @define(eq=False)
 class Leases:
-    """All methods raise Refusal and UringError, and may be repeated."""
+    """Lease operations.  All methods are safe to retry, and raise Refusal and UringError."""
 
     _cluster: Cluster
     _reads: Reads
     _known: dict[int, int] = field(factory=dict, init=False)
-    """The TTLs, in milliseconds, of leases that are known not to belong to another program."""
+    """A cache of TTLs in milliseconds, for leases that are known not to belong to another
+    program."""
 
     async def grant(self, command: Grant) -> Lease:
-        # etcd's own IDs have 63 bits, which JavaScript rounds.
+        # Choose the ID here, because etcd generates 63-bit IDs, which JavaScript clients would
+        # round.
         lease = command.id or new_lease_id(os.urandom)
         seconds = -(-command.ttl_ms // 1000)
         request = m.LeaseGrantRequest(seconds, signed(lease))
@@ -73,12 +75,12 @@ class Leases:
             return True
 
     async def keep_alive(self, lease: int) -> Lease:
-        """Renew a lease, and make sure that the member that has done so was the leader.
+        """Renew a lease, and verify that the member that renewed it was really etcd's leader.
 
         Renewals do not go through etcd's log.  Before etcd 3.4.31 and 3.5.13, a leader that was
-        paused or cut off still confirms them, while the other members let the lease expire.  A
-        linearizable read in the same term rules that out.  It also lets a lagging leader apply the
-        grant.
+        paused or partitioned still confirms them, while the other members let the lease expire.  A
+        linearizable read in the same term rules that out.  The read also makes a lagging leader
+        apply the grant, so a lease is reported as missing only after a second attempt.
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         cluster = self._cluster
@@ -122,7 +124,9 @@ class Leases:
 
     async def read(self, lease: int) -> tuple[Lease, list[bytes]]:
         """Return a lease and the names of its keys."""
-        await self._cluster.catch_up()  # etcd answers from memory, which may be behind
+        # Etcd reads leases from the member's memory, which may lag, so do a linearizable read
+        # first.
+        await self._cluster.catch_up()
         return await self._read(lease)
 
     async def page(self, query: GetLeases, permit: Permit) -> LeaseHolders:
@@ -156,7 +160,8 @@ class Leases:
         except Refusal as refusal:
             if not refusal.says(errors.PERMISSION_DENIED):
                 raise
-        # New releases refuse the list if the user cannot read the keys of all leases.
+        # Newer etcd releases refuse to list leases unless the user can read all their keys.
+        # Collect the lease IDs from uring's own keys instead.
         ids = set()
         for space in (CLIENT, SYSTEM):
             start = space
@@ -178,7 +183,8 @@ class Leases:
             if not refusal.says(errors.PERMISSION_DENIED, errors.LEASE_NOT_FOUND):
                 raise
             return missing
-        # The remaining time is rounded down, so that it is 0 in the last second of a lease.
+        # Check the granted TTL.  The remaining TTL is rounded down, so it is 0 during a live
+        # lease's last second.
         if found.grantedTTL <= 0 or is_marker_lease(lease) or not all(map(names.owns, found.keys)):
             return missing
         alive = Lease(lease, found.grantedTTL * 1000, True)
@@ -186,6 +192,7 @@ class Leases:
 
     def _remember(self, lease: Lease) -> Lease:
         if len(self._known) >= KNOWN_MAX:
-            self._known.clear()  # most of them have expired, and the others are read again
+            # Most cached leases have expired by now, and the others are read again when needed.
+            self._known.clear()
         self._known[lease.id] = lease.ttl_ms
         return lease

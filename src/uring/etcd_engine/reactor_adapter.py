@@ -1,7 +1,7 @@
-"""The engine in the event loop of a client for asyncio or for blocking code.
+"""Runs the etcd engine in the event loop of an asyncio client or a blocking client.
 
-The engine is written with Deferreds, which need timers and connections, but no reactor.  So the
-program's own loop provides these, and Twisted's global reactor is never installed.
+The engine is written with Deferreds.  It needs timers and connections, but not a full reactor, so
+the program's own event loop provides them, and Twisted's global reactor is never installed.
 """
 
 from __future__ import annotations
@@ -23,12 +23,15 @@ T = TypeVar("T")
 
 
 def runtime_in(host: Runtime) -> TwistedRuntime:
-    """Return a runtime with Deferreds, in the loop of ``host`` that is running now."""
+    """Return a Deferred-based runtime that runs in the current event loop of ``host``."""
     return host if isinstance(host, TwistedRuntime) else _HostedRuntime(host)
 
 
 async def await_in(host: Runtime, work: Coroutine[Any, Any, T]) -> T:
-    """Let a coroutine of ``host`` await one that awaits Deferreds, and is never cancelled."""
+    """Run the Deferred-based coroutine ``work`` from a coroutine of ``host``.
+
+    Cancelling the caller does not cancel ``work``.
+    """
     ended = host.future()
     Deferred.fromCoroutine(work).addBoth(lambda result: resolve(ended, (result,)))
     (result,) = await ended
@@ -57,7 +60,7 @@ class _DelayedCall:
 
 
 class _Clock:
-    """The part of a reactor that timers and threads use."""
+    """The subset of Twisted's reactor interface that timers and threads need."""
 
     def __init__(self, host: Runtime) -> None:
         self._host = host
@@ -68,7 +71,8 @@ class _Clock:
     def callLater(self, seconds: float, function: Any, *arguments: Any) -> _DelayedCall:
         call = _DelayedCall(partial(function, *arguments))
         host = self._host
-        # After a fork, or the end of the loop, the garbage collector may end a request.
+        # Schedule nothing if the loop is gone.  After a fork or the loop's shutdown, the garbage
+        # collector may finalize a request, whose cleanup then calls this method.
         if not host.has_ended(self._loop) and host.current_loop() is self._loop:
             call.timer = host.call_later(seconds, call)
         return call

@@ -1,4 +1,6 @@
-"""Reads of keys.  Their results are passed on only if the tokens of that revision allow them."""
+"""Reads keys from etcd.  A result is returned only if the access tokens at its revision
+allow it.
+"""
 
 from __future__ import annotations
 
@@ -19,14 +21,14 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
 
 PAGED_ATTEMPTS = 5
-"""How often a read of several pages begins, if etcd compacts its revision in between."""
+"""The maximum number of attempts at a paged read, if etcd compacts its revision between pages."""
 _THROUGH_THE_LOG = (DeleteRange(AUTH + b"\0"),)
-"""A key that never exists.  A transaction with this in a branch counts as a write."""
+"""A no-op delete of a key that never exists.  It makes etcd treat a transaction as a write."""
 
 
 @define(eq=False)
 class Reads:
-    """All methods raise Refusal and UringError."""
+    """Read operations.  All methods raise Refusal and UringError."""
 
     _cluster: Cluster
     health: Health
@@ -34,7 +36,7 @@ class Reads:
     async def range(
         self, query: Range, permit: Permit | None = None, is_stale: bool = False
     ) -> RangeResult:
-        """Return the keys of any range."""
+        """Read a range of keys, using several requests if it needs paging."""
         if not is_paged(query):
             return await self._part(query, permit, is_stale)
         attempts = 1 if query.revision else PAGED_ATTEMPTS
@@ -60,7 +62,8 @@ class Reads:
             return await self._part(query, permit)
         revision = cluster.note(response)
         if is_stale and revision < known:
-            # As on a node, a stale read is never older than what this process has shown before.
+            # This member lags behind a revision that this process has already seen.  Stale reads
+            # must not go back in time, as on a uring node, so retry with a linearizable read.
             return await self._part(query, permit)
         await self._check(permit, revision)
         return cluster.names.range_result(query, response, revision)
@@ -68,11 +71,11 @@ class Reads:
     async def ranges(
         self, queries: Sequence[Range], permit: Permit | None
     ) -> Sequence[RangeResult]:
-        """Return the keys of several ranges without pages, all at the same revision."""
+        """Read several unpaged ranges in one transaction, so that they have the same revision."""
         return (await self.txn(Txn((), tuple(queries)), permit)).results  # type: ignore[return-value]
 
     async def txn(self, txn: Txn, permit: Permit | None) -> TxnResult:
-        """Return the result of a transaction that only reads."""
+        """Run a read-only transaction, and return its result."""
         cluster = self._cluster
         request = cluster.names.txn(txn)
         harmless = self._harmless(request)
@@ -81,16 +84,17 @@ class Reads:
         except Refusal as refusal:
             if harmless is request or refusal.says(errors.COMPACTED, errors.FUTURE_REVISION):
                 raise
-            # The added write may be the reason, for example because the user can only read.
+            # The no-op write may have caused the refusal, for example if the etcd user has
+            # read-only access.  Retry without it.
             response = await cluster.channel.call(methods.READING_TXN, request)
         revision = cluster.note(response)
         await self._check(permit, revision)
         return cluster.names.txn_result(txn, response, revision)
 
     def _harmless(self, request: m.TxnRequest) -> m.TxnRequest:
-        """Return a transaction that does the same, and cannot crash the member.
+        """Add a no-op write to a read-only transaction if the member may otherwise crash.
 
-        etcd 3.5.0 to 3.5.4 panic if a client disconnects during a transaction that only reads.
+        etcd 3.5.0 to 3.5.4 panic if a client disconnects during a read-only transaction.
         """
         if not self.health.crashes_on_cancel:
             return request
@@ -98,19 +102,25 @@ class Reads:
         return replace(request, failure=request.failure + write)
 
     async def holds(self, compare: Compare, permit: Permit) -> TxnResult | None:
-        """Return the result of a transaction that only has a comparison, if that holds."""
+        """Evaluate a comparison of a key's create revision with a read, instead of a write.
+
+        Return a successful, empty transaction result if the comparison holds, and otherwise None.
+        """
         found = await self._part(Range(compare.key, keys_only=True), permit)
         created = found.items[0].create_revision if found.items else 0
         return TxnResult(found.revision, True, ()) if created == compare.operand else None
 
     async def _check(self, permit: Permit | None, revision: int) -> None:
-        """Raise UringError if the tokens at ``revision``, or newer ones, forbid the requests."""
+        """Raise UringError if the access tokens, as of ``revision`` or later, forbid the
+        requests.
+        """
         if permit is None or permit.check is None:
             return
         cluster = self._cluster
         if cluster.tokens_valid_at < revision:
             await cluster.read_tokens(is_stale=True)
-        if cluster.tokens_valid_at < revision:  # another member has answered
+        # The stale read went to another member that lags, so do a linearizable read.
+        if cluster.tokens_valid_at < revision:
             await cluster.catch_up()
         permit.renew()
 
@@ -118,10 +128,12 @@ class Reads:
 # -- paging: etcd cannot limit the size of a range, nor list folders -------------------------------
 
 FIRST_KEYS, PAGE_KEYS = 16, 250
-"""The number of keys that are read first, and later at most."""
+"""The number of keys in the first request of a paged read, and the maximum in later requests."""
 PAGE_BYTES = 1 << 20
-"""The size of the other parts if their values are as large as those before.  etcd itself can only
-limit the number of keys, and many large values would not arrive in time."""
+"""The target size of each later response in a paged read, estimated from the previous one.
+
+etcd can limit only the number of keys, and a response with many large values would time out.
+"""
 
 ReadPart: TypeAlias = Callable[[Range], Awaitable[RangeResult]]
 
@@ -131,7 +143,7 @@ def is_paged(query: Range) -> bool:
 
 
 async def read_paged(query: Range, read_part: ReadPart) -> RangeResult:
-    """Return the result of ``query``, all at the same revision."""
+    """Run ``query`` as a series of ``read_part`` calls that all read the same revision."""
     if not is_paged(query):
         return await read_part(query)
     page = _Page(query)
@@ -151,13 +163,13 @@ async def read_paged(query: Range, read_part: ReadPart) -> RangeResult:
 
 @define
 class _Page:
-    """The keys and folders of the result so far."""
+    """Accumulates the keys and folders of a paged read."""
 
     query: Range
     items: list[KeyValue] = field(factory=list, init=False)
     folders: list[bytes] = field(factory=list, init=False)
     is_full: bool = field(default=False, init=False)
-    """Whether there are more keys than the result can have."""
+    """Whether the query's count or size limit was reached while more keys remained."""
     _left: int = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -168,11 +180,11 @@ class _Page:
         return len(self.items) + len(self.folders)
 
     def add(self, items: Sequence[KeyValue]) -> bytes:
-        """Add keys until the page is full; return the name to continue from."""
+        """Add keys until the page is full, and return the name at which to continue reading."""
         start = self.query.key
         for item in items:
             if item.name < start:
-                continue  # it is in the last folder
+                continue  # The key is inside the folder that was just added.
             self._left -= len(item.name) + len(item.record)
             if self.count and (self.count == self.query.limit or self._left < 0):
                 self.is_full = True

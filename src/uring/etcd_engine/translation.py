@@ -1,4 +1,8 @@
-"""Commands and queries of the keyspace as requests for etcd, and etcd's responses as results."""
+"""Translates uring's commands and queries to etcd requests, and etcd's responses to results.
+
+A "name" is a key as uring stores it: its first byte selects the client or the system namespace.  A
+"key" is the corresponding key in etcd.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from uring.core.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
 from uring.core.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record
 
 _SPACES = {CLIENT: b"kv/", b"l": b"kv0", SYSTEM: b"system/", b"t": b"system0"}
-"""The folders that replace the first byte of a name, also where it is the end of a range."""
+"""Maps a name's first byte to its folder in etcd.  "l" and "t" occur only as the ends of ranges."""
 _RESULTS: dict[str, Any] = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 _OPERANDS = {
     "version": "version",
@@ -28,21 +32,24 @@ _OPERANDS = {
 @frozen
 class Translation:
     prefix: bytes
-    """The beginning of all keys in etcd."""
+    """The prefix of all of uring's keys in etcd."""
 
     # -- names -----------------------------------------------------------------------------------
 
     def key(self, name: bytes) -> bytes:
-        """Return the key in etcd for the name of a key, or for the end of a range."""
+        """Return the etcd key for a uring name, which may also be the end of a range."""
         return self.prefix + _SPACES[name[:1]] + name[1:] if name else b""
 
     def name(self, key: bytes) -> bytes:
-        """Return the name of the key that is stored as ``key``."""
+        """Return the uring name for an etcd key.  This is the inverse of :meth:`key`."""
         space, _, rest = key[len(self.prefix) :].partition(b"/")
         return (CLIENT if space == b"kv" else SYSTEM) + rest
 
     def owns(self, key: bytes) -> bool:
-        """Tell whether a key has a name.  Another prefix may begin with ours."""
+        """Return whether an etcd key is in one of uring's namespaces.
+
+        Checking the prefix alone is not enough, because another program's prefix may start with it.
+        """
         return key.startswith((self.key(CLIENT), self.key(SYSTEM)))
 
     def item(self, kv: m.KeyValue) -> KeyValue:
@@ -114,9 +121,9 @@ class Translation:
     def results(
         self, ops: Sequence[Op], responses: Sequence[m.ResponseOp], revision: int
     ) -> tuple[OpResult, ...]:
-        """Return the results of ``ops``, all of which were carried out at ``revision``.
+        """Return the results of ``ops``, which were all executed at ``revision``.
 
-        Further responses are those of operations that the engine has added.
+        Any extra responses belong to operations that the engine appended, and are ignored.
         """
         pairs = zip(ops, responses[: len(ops)], strict=True)
         return tuple(self._result(op, response, revision) for op, response in pairs)

@@ -1,4 +1,4 @@
-"""Watches: each one is a stream of etcd, which continues at another member if it breaks."""
+"""Watches on etcd.  Each uses its own stream, and resumes on another member if that breaks."""
 
 from __future__ import annotations
 
@@ -31,23 +31,31 @@ from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 PAUSE_SECONDS = 0.05
 PAUSE_SECONDS_MAX = 1.0
 PROGRESS_REPORTS = 3
-"""A report of progress counts when it is the oldest of so many without events between them.
+"""The number of consecutive progress notifications needed before the oldest one is trusted.
 
-Before 3.4.25 and 3.5.8, etcd answers a request for progress at once, even if events are still on
-their way to the stream.  These arrive within a tenth of a second, and reports are a tick apart.
+Before 3.4.25 and 3.5.8, etcd responds to a progress request immediately, even if earlier events
+have not reached the stream yet.  Those events arrive within a tenth of a second, and progress is
+requested only once per tick.
 """
 HOLDER_DELAY_SECONDS = 0.02
-"""The holder of a lock watches its key only after this time, by which many have released it.  The
-watch has its first revision, so it misses nothing."""
+"""The delay, in seconds, before a lock holder's watch on its own key is sent to etcd.
+
+Many locks are released sooner, which saves the watch.  It has a start revision, so it misses
+nothing.
+"""
 _PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
 
 
 class _Compacted(Exception):
-    """The next changes are not kept completely; the argument is the first revision that is."""
+    """etcd has compacted changes that the watch needs.  The argument is the first intact
+    revision.
+    """
 
 
 class _Behind(Exception):
-    """The watch must begin again, in the way for revisions of the past."""
+    """The watch's start revision turned out to be in the past, so restart it one revision
+    earlier.
+    """
 
 
 @define(eq=False)
@@ -63,19 +71,19 @@ class EtcdWatch:
     _running: Deferred[None] | None = field(default=None, init=False)
     _delay: Cancellable | None = field(default=None, init=False)
     _readable: Condition = field(init=False)
-    """Notified when the client reads again."""
+    """Notified when a client that was not keeping up resumes reading."""
     _is_subscribed: bool = field(default=False, init=False)
     _compacted: int = field(default=0, init=False)
-    """The first revision that etcd has kept, if the client has missed changes."""
+    """The first revision that etcd still has, if the client has missed changes, and otherwise 0."""
     _start: int = field(default=0, init=False)
-    """The revision at which etcd was told to begin the stream."""
+    """The start revision that was sent to etcd for the current stream."""
     _first: int = field(default=0, init=False)
-    """The first revision of the stream that the client gets."""
+    """The first revision to deliver to the client.  It may be one later than ``_start``."""
     _reports: deque[int] = field(factory=lambda: deque(maxlen=PROGRESS_REPORTS), init=False)
     _may_ask: bool = field(default=False, init=False)
-    """Whether etcd has created the watch."""
+    """Whether etcd has confirmed the watch, so that progress can be requested."""
     _reached_at: float = field(init=False)
-    """When the watch has begun, or etcd last had all revisions before its next one."""
+    """When the watch was created, or when it was last known not to be ahead of etcd's revision."""
 
     def __attrs_post_init__(self) -> None:
         self._readable = Condition(self._runtime)
@@ -110,7 +118,7 @@ class EtcdWatch:
             running.cancel()
 
     def end(self, error: UringError) -> None:
-        """End the watch; the client can continue elsewhere from the next revision."""
+        """End the watch with ``error``.  The client can resume elsewhere from the next revision."""
         if self._is_open:
             self.close()
             self._call(self.sink.ended, error, self.subscription.next or None)
@@ -120,15 +128,16 @@ class EtcdWatch:
         return self.subscription.mode is not Mode.ENDED
 
     def tick(self) -> None:
-        """Follow etcd's revision while there are no events, and show the client that it works.
+        """Advance an idle watch to etcd's current revision, and send progress to the client.
 
-        A watch that stayed at its last event could not resume after the next compaction.
+        A watch that stayed at the revision of its last event could not resume after a compaction.
         """
         subscription = self.subscription
         revision = self._cluster.header.revision
         now = self._runtime.seconds()
         every = self.watch.progress
-        if subscription.next > revision + 1:  # etcd itself would wait for ever
+        # The watch starts at a future revision.  Time out, because etcd itself would wait forever.
+        if subscription.next > revision + 1:
             if now - self._reached_at > WAIT_SECONDS:
                 self.end(Unavailable(f"etcd has not reached revision {subscription.next} yet"))
             return
@@ -145,7 +154,7 @@ class EtcdWatch:
             self._call(self.sink.progress, min(subscription.next - 1, revision))
 
     def _call(self, method: Callable[..., None], *arguments: Any) -> None:
-        """Call a method of the sink; an exception in it ends only this watch."""
+        """Call a method of the sink.  An exception from it ends only this watch."""
         try:
             method(*arguments)
         except Exception:
@@ -191,15 +200,18 @@ class EtcdWatch:
             self._may_ask = False
 
     async def _receive(self) -> None:
-        """Pass changes on until the stream ends, and raise the reason."""
+        """Deliver changes to the client until the stream ends, then raise the reason."""
         cluster = self._cluster
         prefix = self.watch.prefix
-        if not prefix:  # events of our own nodes
+        # A watch without a prefix is for events of uring's own nodes.  There are none with etcd, so
+        # wait forever.
+        if not prefix:
             self.subscription.next = cluster.header.revision + 1
             self._subscribed(cluster.header.revision)
             await Deferred()
-        # etcd accepts a watch from exactly the compacted revision, but releases before 3.4.36 and
-        # 3.5.18 omit its deletions.  So a watch of the past asks for one revision more.
+        # etcd accepts a watch that starts exactly at the compacted revision, but releases before
+        # 3.4.36 and 3.5.18 omit that revision's deletions.  A watch that starts in the past
+        # therefore requests one earlier revision, so that etcd reports the compaction instead.
         self._first = self._start = self.subscription.next
         if 1 < self._first <= cluster.header.revision:
             self._start -= 1
@@ -227,8 +239,9 @@ class EtcdWatch:
         if is_denied or (isinstance(problem, CallFailed) and problem.kind is Kind.NEEDS_LOGIN):
             forget_token()
         if is_denied:
-            # Older releases also deny a watch whose token has ended.  A read tells the two apart:
-            # it raises Refusal only if the user lacks the permission.
+            # Older etcd releases also report "permission denied" for a watch whose auth token has
+            # expired.  A read distinguishes the cases: it raises Refusal only if the user lacks the
+            # permission.
             await self._reads.range(Range(prefix, after(prefix), 1, keys_only=True))
         raise problem
 
@@ -238,7 +251,7 @@ class EtcdWatch:
             stream[0].cancel(stream[1])
 
     def _take(self, response: m.WatchResponse, known: int) -> None:
-        """Handle a message of a stream that began when the revision ``known`` was the newest."""
+        """Handle one watch response.  ``known`` was the newest revision when the stream started."""
         if response.compact_revision:
             raise _Compacted(response.compact_revision)
         if response.canceled:
@@ -248,7 +261,8 @@ class EtcdWatch:
         if response.created:
             if 1 < self._first == self._start <= revision:
                 raise _Behind
-            revision = max(revision, known)  # this member may be behind
+            # This member may lag behind a revision that this process has already seen.
+            revision = max(revision, known)
             self._first = subscription.next = self._first or revision + 1
             self._may_ask = True
             self._subscribed(revision)
@@ -265,11 +279,14 @@ class EtcdWatch:
         changes = [self._change(it) for it in events if it.kv and it.kv.mod_revision >= self._first]
         if not changes:
             return
-        if changes[0].revision < subscription.next:  # a report of progress was too early
+        # A premature progress notification has moved the watch past these events.  Treat them as
+        # missed, as after a compaction.
+        if changes[0].revision < subscription.next:
             raise _Compacted(subscription.next)
         if self.sink.on_events(list(notifications(changes))) is not False:
             subscription.last_event_at = self._runtime.seconds()
-        subscription.next = changes[-1].revision + 1  # not if the sink has raised
+        # Advance only after delivery, so that no change is skipped if the sink raises an exception.
+        subscription.next = changes[-1].revision + 1
         if self.sink.full and self._stream is not None:
             self._stream[1].is_paused = True
 
@@ -277,7 +294,8 @@ class EtcdWatch:
         item = event.kv or m.KeyValue()
         names = self._cluster.names
         is_creation = event.type == "PUT" and item.create_revision == item.mod_revision
-        if event.prev_kv is None and not is_creation:  # etcd has compacted it just now
+        # The previous value is missing, so etcd has just compacted it.
+        if event.prev_kv is None and not is_creation:
             raise _Compacted(item.mod_revision + 1)
         old = b"" if event.prev_kv is None else names.item(event.prev_kv).record
         new = b"" if event.type == "DELETE" else names.item(item).record

@@ -1,6 +1,7 @@
-"""Changes of keys.  Each request is one transaction, which compares the revision of the tokens.
+"""Writes keys to etcd.  Each write is a transaction that is conditional on the access tokens.
 
-If that has changed, the request is checked against the new tokens, and sent again.
+If the tokens have changed since the request was authorized, the transaction has no effect.  The
+request is then checked against the new tokens, and retried.
 """
 
 from __future__ import annotations
@@ -44,19 +45,21 @@ _NO_ROOM = (
     "the key"
 )
 CHANGES_MAX = 64
-"""etcd accepts 128 operations, of which each change may need one for its marker."""
+"""The maximum writes per batch.  etcd allows 128 operations, and each write may need a marker."""
 BYTES_MAX = 1 << 20
-"""etcd accepts requests of 1.5 MiB, in which keys and values are not larger than here."""
+"""The maximum bytes of keys and values per batch, which keeps it below etcd's 1.5 MiB limit."""
 T = TypeVar("T")
 
 
 class Repeated(Exception):
-    """Requests of a batch may have been applied before, so that each must be sent by itself."""
+    """Some writes in a batch may already have been applied, so each must be retried
+    individually.
+    """
 
 
 @define(eq=False)
 class Writes:
-    """All methods raise Refusal and UringError."""
+    """Write operations.  All methods raise Refusal and UringError."""
 
     _cluster: Cluster
     _reads: Reads
@@ -64,9 +67,9 @@ class Writes:
     _leases: MarkerLeases
 
     async def apply(self, commands: Sequence[Any], permit: Permit) -> Sequence[Any]:
-        """Return the results of one command, or of a batch of changes of different keys.
+        """Apply one command, or a batch of writes to different keys, and return the results.
 
-        Raises Repeated for a batch.
+        For a batch, this may raise Repeated.
         """
         first = commands[0]
         if not isinstance(first, Once):
@@ -82,16 +85,18 @@ class Writes:
                 if refusal.says(errors.LEASE_NOT_FOUND) and await self._leases.drop_if_ended(lease):
                     continue
                 if refusal.says(errors.LEASE_NOT_FOUND, errors.KEY_NOT_FOUND):
-                    raise  # etcd checks these after the comparisons, so there was no marker
+                    # Etcd checks leases and keys only after the comparisons have passed.  So no
+                    # marker existed, and no earlier attempt was applied.
+                    raise
                 return await self._after_refusal(refusal, ops, markers)
 
     async def _after_refusal(
         self, refusal: Refusal, ops: Sequence[Op], markers: Sequence[Marker]
     ) -> Sequence[Any]:
-        """Look for the marker of a request that etcd has refused without comparing anything.
+        """Check the marker of a request that etcd refused before evaluating its comparisons.
 
-        An earlier attempt may have been applied.  And the write that exceeds etcd's quota is
-        applied, although it gets an error.
+        The request may have been applied all the same: either by an earlier attempt, or because
+        etcd applies the write that exceeds its quota, but reports an error for it.
         """
         if len(ops) > 1:
             raise Repeated
@@ -138,7 +143,8 @@ class Writes:
         if cluster.access.revision == checked_at and not _changes(txn, SYSTEM):
             cluster.tokens_valid_at = max(cluster.tokens_valid_at, revision)
         elif _changes(txn, AUTH):
-            # Otherwise, the next request with a new first token would count as one without any.
+            # This write changed the tokens, so reload them now.  Otherwise, after the first token
+            # is created, the next request that uses it would be treated as having no token.
             with suppress(UringError):
                 await cluster.catch_up()
         if is_nested:
@@ -147,7 +153,7 @@ class Writes:
         return (result,) if txn is first else result.results
 
     async def _send(self, request: m.TxnRequest, has_markers: bool) -> m.TxnResponse:
-        """Send a transaction.  Without markers, a Refusal means that it had no effect."""
+        """Send a transaction.  If it has no markers, a Refusal guarantees that it had no effect."""
         cluster = self._cluster
         before = cluster.header.revision
         try:
@@ -169,7 +175,10 @@ class Writes:
     def _guarded(
         self, request: m.TxnRequest, is_nested: bool, checked_at: int, markers: Sequence[Marker]
     ) -> m.TxnRequest:
-        """Return a transaction that does ``request`` if there are these tokens, and no marker."""
+        """Wrap ``request`` so that it runs only if the tokens are unchanged and no marker exists.
+
+        Otherwise the transaction reads the tokens and the markers.
+        """
         names = self._cluster.names
         compares = [names.compare(Compare(AUTH, "mod", "=", checked_at))]
         otherwise = [names.op(Range(AUTH))]
@@ -181,7 +190,7 @@ class Writes:
 
 
 def _marked(request: m.TxnRequest, markers: Sequence[Marker], lease: int) -> m.TxnRequest:
-    """Return a transaction that also stores the markers, with the branch that it has taken."""
+    """Extend ``request`` to also store the markers, which record the branch that is taken."""
     success = (*request.success, *(each.store(True, lease) for each in markers))
     failure = request.failure
     if request.compare:
@@ -210,17 +219,17 @@ def _in_doubt(refusal: Refusal) -> OutcomeUnknown:
 
 
 def _size(command: Command) -> int:
-    """Return the bytes of a command that can be part of a batch, and 0 for others."""
+    """Return the size in bytes of a command that can be batched, and 0 for any other command."""
     if isinstance(command, Put) and command.value is not None and not command.lease:
         return len(command.key) + len(command.value)
     return len(command.key) if isinstance(command, DeleteRange) and not command.end else 0
 
 
 def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
-    """Yield ``commands`` in their order, changes of different keys as one transaction.
+    """Group ``commands`` in order, combining writes to different keys into one transaction.
 
-    Then one request changes many keys.  They share a revision, so keys whose order of creation
-    matters must not be stored in this way: those of locks have a lease.
+    The keys in a batch share a revision, so keys whose creation order matters must not be batched.
+    Lock keys are excluded because they have a lease.
     """
     batch: dict[bytes, Command] = {}
     left = BYTES_MAX
@@ -231,7 +240,8 @@ def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
         key = change.key if isinstance(change, Put | DeleteRange) else b""
         left -= size
         is_full = len(batch) == CHANGES_MAX or left < 0
-        # A batch is sent again after a lost answer only if all of its changes have markers.
+        # Do not mix writes with and without markers.  A batch can be retried after a lost response
+        # only if all of its writes have markers.
         fits = size and key not in batch and has_markers == (change is not command)
         has_markers = change is not command
         if batch and (is_full or not fits):
@@ -248,20 +258,21 @@ def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
 
 @define
 class Ordering:
-    """Orders writes: each one is an independent request, and could overtake an earlier one."""
+    """Keeps writes in order.  Each is a separate etcd call, and could overtake an earlier one."""
 
     _clock: Any
     _locks: WeakValueDictionary[object, DeferredLock] = field(
         factory=WeakValueDictionary, init=False
     )
-    """By key, lease and client, as long as a write uses or awaits them."""
+    """A lock for each key, lease and client.  It exists only while a write holds or awaits it."""
 
     async def run(
         self, commands: Sequence[Command], client: object, work: Callable[[], Awaitable[T]]
     ) -> T:
-        """Return the result of ``work``, which follows all earlier work on the same keys.
+        """Run ``work`` after all earlier writes to the same keys, and return its result.
 
-        It also follows the earlier work of ``client``, unless that is None.  Renewals never wait.
+        Unless ``client`` is None, also wait for that client's earlier writes.  Lease renewals never
+        wait.
         """
         names: set[object] = {name for command in commands for name in _names(command)}
         if client is not None and not all(isinstance(each, KeepAlive) for each in commands):
@@ -273,14 +284,18 @@ class Ordering:
             return await work()
         finally:
             if any(lock.waiting for lock in locks):
-                # Many waiting writes may fail at once, and must not do so recursively.
+                # Release in the next reactor iteration.  Many queued writes may fail immediately,
+                # and releasing synchronously would then recurse once for each.
                 self._clock.callLater(0, _release, locks)
             else:
                 _release(locks)
 
 
 def _names(command: Command) -> list[bytes]:
-    """Return the keys or the lease of ``command``.  The name of a key never begins with a digit."""
+    """Return the lock names for ``command``: its keys, or its lease ID in decimal.
+
+    The two cannot collide, because a key's name never starts with a digit.
+    """
     if isinstance(command, Revoke):
         return [b"%d" % command.lease]
     if isinstance(command, Grant) and command.id:

@@ -1,4 +1,4 @@
-"""Calls of etcd's API at whichever member can serve, with a login if the address has one."""
+"""Sends etcd API calls to whichever member can serve them, with failover, retries and login."""
 
 from __future__ import annotations
 
@@ -24,18 +24,19 @@ ATTEMPT_SECONDS = 2.0
 PAUSE_SECONDS = 0.05
 PAUSE_SECONDS_MAX = 0.4
 LOGINS_MAX = 3
-"""The logins for one attempt.  A member that is behind may refuse even a new token."""
+"""The maximum number of logins per attempt.  A lagging member may reject even a new token."""
 REFUSED_LOGIN_SECONDS = 1.0
-"""A refused password is not sent again for this time: each check takes etcd about 0.1 s."""
+"""The seconds to wait before retrying a rejected password.  Each check costs etcd about 0.1 s."""
 _HOW_TO_LOG_IN = (
     "name a user and the file of its password: etcd://NAME@HOST:PORT?password-file=FILE"
 )
 
 
 class Channel:
-    """Raises ValueError if a file of the address cannot be used.
+    """A client for a whole etcd cluster, which uses one member at a time and fails over.
 
-    Unless it is to ``wait_for_ready``, a call fails at once if no member accepts connections.
+    The constructor raises ValueError if a file named in the address is unusable.  If
+    ``wait_for_ready`` is False, a call fails immediately when no member accepts connections.
     """
 
     def __init__(
@@ -56,7 +57,7 @@ class Channel:
         self._connections: dict[str, list[Connection]] = {each: [] for each in self.endpoints}
         self._openings: dict[str, Task[None]] = {}
         self._token: str | None = None if self._login else ""
-        """None if a login is needed."""
+        """The etcd auth token: None if a login is needed, and empty if no token is used."""
         self._logging_in: Task[None] | None = None
         self._refused_until = 0.0
         self._is_closed = False
@@ -68,11 +69,13 @@ class Channel:
         return self.endpoints[self._current]
 
     def in_order(self) -> list[str]:
-        """Return the endpoints in the order in which they are asked."""
+        """Return the endpoints in the order in which they are tried, starting with the
+        current one.
+        """
         return self.endpoints[self._current :] + self.endpoints[: self._current]
 
     def no_answer(self) -> Unreachable:
-        """Return the error for a caller whose time is over, with the state of each member."""
+        """Return the error for a caller that has timed out, describing each member's state."""
         reasons = []
         for endpoint in self.endpoints:
             opening = self._openings.get(endpoint)
@@ -82,7 +85,7 @@ class Channel:
         return etcd_unreachable(", ".join(reasons))
 
     async def close(self) -> None:
-        """End all calls and connections."""
+        """Close all connections, failing the calls in flight."""
         self._is_closed = True
         for task in filter(None, [self._logging_in, *self._openings.values()]):
             task.cancel()
@@ -101,9 +104,10 @@ class Channel:
         repeatable: bool = False,
         attempt_seconds: float = ATTEMPT_SECONDS,
     ) -> R:
-        """Return the response.  Raises Refusal, or UringError if no member could serve in time.
+        """Send ``request``, failing over between members, and return the response.
 
-        A write that may have taken effect is sent again only if it is ``repeatable``.
+        Raises Refusal if etcd rejects the call, and UringError if no member could serve it in time.
+        A write that may already have taken effect is retried only if it is ``repeatable``.
         """
         data = encode(request)
         seconds = self._runtime.seconds
@@ -127,13 +131,15 @@ class Channel:
                     failures[endpoint] = failure
                 except Unreachable as failure:
                     failures[endpoint] = failure
-                except Unavailable as failure:  # the login has failed, or the channel is closed
+                # The login has failed, or the channel is closed.  Another member would not help.
+                except Unavailable as failure:
                     raise _in_doubt(failure) if is_in_doubt else failure from None
                 if moves == self._moves:
                     self._move_on()
                 if (is_in_doubt and not repeatable) or seconds() >= deadline:
                     raise _summary(failures, is_in_doubt)
-                if seconds() - began >= limit:  # perhaps all members are slow
+                # The attempt timed out.  All members may be slow, so give the next one more time.
+                if seconds() - began >= limit:
                     attempt_seconds *= 2
             if deadline - seconds() <= pause or not self._is_worth_another_round(failures):
                 raise _summary(failures, is_in_doubt)
@@ -141,7 +147,7 @@ class Channel:
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
     async def call_at(self, endpoint: str, method: Method[R], request: Message) -> R:
-        """Ask one member once.  Raises Refusal and Unavailable."""
+        """Send ``request`` to one member, without failover.  Raises Refusal and Unavailable."""
         try:
             return await self._attempt(endpoint, method, encode(request), ATTEMPT_SECONDS, True)
         except CallFailed as failure:
@@ -151,10 +157,10 @@ class Channel:
     async def open_stream(
         self, method: Method[Any], request: Message, call: Call
     ) -> tuple[Connection, Callable[[], None]]:
-        """Start a call that stays open, at the present endpoint.  Raises Unavailable.
+        """Start a long-lived streaming call on the current endpoint.  Raises Unavailable.
 
-        Return its connection, and a function to call if etcd refuses its token.  The call is ended
-        when other calls leave this member.
+        Return its connection, and a function that discards the auth token, to be called if etcd
+        rejects it.  The call is aborted when the channel fails over to another member.
         """
         token = await self._valid_token(ATTEMPT_SECONDS)
         endpoint = self.endpoint
@@ -173,7 +179,9 @@ class Channel:
         self._current = (self._current + 1) % len(self.endpoints)
         self._moves += 1
         if not self._current:
-            self.dialer.network.rotate()  # another address of a name may be another member
+            # Every endpoint has been tried.  A host name may resolve to several members, so rotate
+            # to its next address.
+            self.dialer.network.rotate()
         for connection in list(self._connections[left]):
             if len(self.endpoints) == 1:
                 connection.retire()
@@ -182,7 +190,7 @@ class Channel:
     async def _attempt(
         self, endpoint: str, method: Method[R], data: bytes, limit: float, can_move: bool
     ) -> R:
-        """Call one member.  Raises CallFailed and Unavailable."""
+        """Call one member, logging in again if needed.  Raises CallFailed and Unavailable."""
         for _ in range(LOGINS_MAX):
             token = "" if method is AUTHENTICATE else self._token
             if token is None:
@@ -193,7 +201,8 @@ class Channel:
             )
             if failure is None:
                 return _response(method, messages)
-            # Without a token, etcd takes the Common Name of a certificate for the user.
+            # Without a token, etcd uses the client certificate's Common Name as the user.  In that
+            # case, "permission denied" can also mean that a login is needed.
             is_anonymous = self._login is not None and not token and method is not AUTHENTICATE
             is_denied = is_anonymous and errors.PERMISSION_DENIED in str(failure)
             if failure.kind is not Kind.NEEDS_LOGIN and not is_denied:
@@ -212,7 +221,7 @@ class Channel:
         limit: float,
         can_move: bool,
     ) -> tuple[list[bytes], CallFailed | None]:
-        """Send one request, and return the messages that have come back, and the failure."""
+        """Send one request.  Return the response messages, and the failure or None."""
         ended = self._runtime.future()
         messages = list[bytes]()
 
@@ -226,7 +235,8 @@ class Channel:
             failure = await ended
         finally:
             connection.cancel(call)
-        # The proxy ends a stream with an error, also after it has answered.
+        # etcd's gRPC proxy ends a stream with an error even after a successful response, so ignore
+        # the failure if a response has arrived.
         return messages, None if method.is_stream and messages else failure
 
     # -- connections -----------------------------------------------------------------------------
@@ -238,7 +248,10 @@ class Channel:
         return None
 
     async def _connect(self, endpoint: str, limit: float) -> Connection:
-        """Return a connection with room for a call.  Raises Unavailable."""
+        """Return a connection that can take another call, opening one if needed.
+
+        Raises Unavailable.
+        """
         deadline = self._runtime.seconds() + limit
         while (connection := self._usable(endpoint)) is None:
             self._require_open()
@@ -246,7 +259,9 @@ class Channel:
             if opening is None or opening.is_done:
                 opening = self._openings[endpoint] = self._runtime.start(self._open(endpoint))
             left = deadline - self._runtime.seconds()
-            if left <= 0 or not await opening.wait(left):  # it goes on for other calls
+            # If this call times out, the connection attempt continues for the benefit of other
+            # calls.
+            if left <= 0 or not await opening.wait(left):
                 raise Unreachable(f"{endpoint} (no answer)")
             self._require_success(opening)
         return connection
@@ -264,7 +279,8 @@ class Channel:
     def _require_success(self, task: Task[None]) -> None:
         self._require_open()
         if isinstance(task.error, UringError):
-            raise copy(task.error)  # each caller has its own traceback
+            # Several callers share the task, so raise a copy to give each its own traceback.
+            raise copy(task.error)
         task.result()
 
     # -- the login -------------------------------------------------------------------------------
@@ -274,7 +290,7 @@ class Channel:
             self._token = None
 
     async def _valid_token(self, limit: float) -> str:
-        """Return the token; all calls that need one share a login.  Raises Unavailable."""
+        """Return the auth token.  Concurrent callers share one login.  Raises Unavailable."""
         while self._token is None:
             self._require_open()
             task = self._logging_in
@@ -292,7 +308,8 @@ class Channel:
             self._token = (await self.call(AUTHENTICATE, request)).token
         except (Refusal, ValueError) as problem:
             if errors.LOGIN_IS_OFF in str(problem):
-                self._token = ""  # until etcd asks for one
+                # Authentication is disabled in etcd, so send no token until etcd asks for one.
+                self._token = ""
                 return
             self._refused_until = self._runtime.seconds() + REFUSED_LOGIN_SECONDS
             raise LoginFailed(f"{self._login.name!r} cannot log in to etcd: {problem}") from None
@@ -313,10 +330,11 @@ def _in_doubt(problem: object) -> OutcomeUnknown:
 
 
 def _summary(failures: dict[str, Exception], is_in_doubt: bool) -> UringError:
-    """Return the error of a call that no member has served."""
+    """Combine the members' failures into one error, for a call that none of them served."""
     found = failures.values()
     if not is_in_doubt and (logins := list(filter(is_about_etcd, found))):
-        return Unreachable(str(logins[-1]))  # the login has asked all members
+        # The login has already tried every member, so its error describes all of them.
+        return Unreachable(str(logins[-1]))
     reasons = ", ".join(
         f"{endpoint} ({failure})" if isinstance(failure, CallFailed) else str(failure)
         for endpoint, failure in failures.items()

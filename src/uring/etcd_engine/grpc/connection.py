@@ -1,4 +1,4 @@
-"""One connection to a member: calls of gRPC as streams of HTTP/2 (RFC 9113)."""
+"""An HTTP/2 connection (RFC 9113) to one etcd member.  Each gRPC call is one stream."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ from uring.utils.runtime.tls_contexts import renewable_context
 from uring.utils.runtime.tls_stream import TlsStream
 
 CHECK_SECONDS = 0.1
-"""The interval in which deadlines are checked: a timer for each call would take too long."""
+"""How often call deadlines are checked, in seconds.  A timer for each call would be too slow."""
 BUSY_SECONDS, BUSY_SECONDS_MAX = 0.5, 30.0
-"""For the first time after a part of a large message, no call is late: it may be waiting behind it.
-This extends a deadline by at most the second one."""
+"""For BUSY_SECONDS after a large frame arrives, calls do not time out.
+
+Their responses may be queued behind a large message.  This extends a call's deadline by at most
+BUSY_SECONDS_MAX.
+"""
 _FIRST_WINDOW = 65_535
 _LARGE_BYTES = h2.FRAME_BYTES // 2
 _PREFIX = struct.Struct(">BL")
-"""The beginning of each message of gRPC: whether it is compressed, and its size."""
+"""The header of each gRPC message: a compression flag and the message's length."""
 _DATA = int(h2.Kind.DATA)
 _HEADERS = int(h2.Kind.HEADERS)
 _HELLO = (
@@ -39,9 +42,10 @@ _HELLO = (
 
 
 class Dialer:
-    """Opens connections to members, with TLS and ALPN if their endpoints ask for TLS.
+    """Opens connections to etcd members, using TLS and ALPN for secure endpoints.
 
-    Each connection has the newest files.  Raises ValueError if they cannot be used now.
+    Each new connection picks up renewed certificate files.  The constructor raises ValueError if
+    the files are unusable.
     """
 
     def __init__(
@@ -53,9 +57,9 @@ class Dialer:
     async def connect(
         self, endpoint: str, receiver: Receiver, timeout: float, protocol: str = "http/1.1"
     ) -> Stream:
-        """Open a connection for a protocol of ALPN.  Raises Unreachable.
+        """Open a connection, offering ``protocol`` through ALPN.  Raises Unreachable.
 
-        If the handshake fails, ``receiver`` loses the connection with an SSLError.
+        If the TLS handshake fails, ``receiver.connection_lost`` is called with an SSLError.
         """
         if not endpoint.startswith(SECURE):
             return await self.network.connect(endpoint, receiver, timeout)
@@ -64,7 +68,8 @@ class Dialer:
         return secure
 
     def _newest_context(self, protocol: str) -> ssl.SSLContext:
-        if self._contexts is None:  # the authorities of the system take long to read
+        # Load the system's CA certificates only when they are needed, because that is slow.
+        if self._contexts is None:
             self._contexts = renewable_context(None, None)
         context = self._contexts.current()
         context.set_alpn_protocols([protocol])
@@ -73,7 +78,7 @@ class Dialer:
 
 @lru_cache(maxsize=256)
 def _header_block(endpoint: str, method: str, token: str) -> bytes:
-    """Return the headers of a call.  They use no dynamic table, so that they can be sent again."""
+    """Return a call's HPACK-encoded headers.  They avoid the dynamic table, to be cacheable."""
     headers = {
         ":method": "POST",
         ":scheme": "https" if endpoint.startswith(SECURE) else "http",
@@ -83,14 +88,19 @@ def _header_block(endpoint: str, method: str, token: str) -> bytes:
         "te": "trailers",
     }
     if method != "Maintenance/Status":
-        headers["hasleader"] = "true"  # a member without a leader refuses the call at once
+        # Ask a member without a leader to refuse the call immediately, rather than block.
+        headers["hasleader"] = "true"
     if token:
         headers["token"] = token
     return hpack.Encoder().encode([(*each, True) for each in headers.items()], huffman=False)
 
 
 class Call:
-    """One stream.  ``on_end`` gets None after a success, and is not called after ``cancel``."""
+    """One gRPC call, which is one HTTP/2 stream.
+
+    ``on_end`` is called with the failure, or with None on success.  It is not called after
+    :meth:`Connection.cancel`.
+    """
 
     def __init__(
         self,
@@ -103,27 +113,28 @@ class Call:
         self.on_end = on_end
         self.deadline = deadline
         self.can_move = can_move
-        """Whether it can be given up, and be sent again to another member."""
+        """Whether the call can safely be abandoned and retried on another member."""
         self.is_paused = False
-        """While this is set, no messages are passed on; see :meth:`Connection.resume`."""
+        """While True, received messages are buffered, not delivered; see
+        :meth:`Connection.resume`."""
         self.number = 0
         self.window = 0
         self.unsent = memoryview(b"")
         self.is_last = False
-        """Whether the stream ends after the unsent data."""
+        """Whether to set END_STREAM on the last frame of the unsent data."""
         self.unread = bytearray()
         self.unacknowledged = 0
 
 
 class Connection:
-    """A :class:`uring.utils.runtime.network.Receiver`."""
+    """An HTTP/2 client connection.  Implements :class:`uring.utils.runtime.network.Receiver`."""
 
     _stream: Stream
 
     def __init__(self, runtime: Runtime, endpoint: str) -> None:
         self.endpoint = endpoint
         self.is_usable = False
-        """Whether new calls can be sent."""
+        """Whether new calls can be started on this connection."""
         self.is_connected = False
         self._runtime = runtime
         self._changed = Condition(runtime)
@@ -137,20 +148,23 @@ class Connection:
         self._unread = b""
         self._unsent: list[bytes] = []
         self._block = b""
-        """The part of a header block that has arrived."""
+        """The fragments of the current header block that have arrived so far."""
         self._block_flags = 0
         self._decoder = hpack.Decoder()
         self._decoded: dict[bytes, dict[str, str]] = {}
-        """Header blocks that only refer to the table, as long as that does not change."""
+        """A cache of decoded header blocks, which is valid until the HPACK dynamic table
+        changes."""
         self._timer: Cancellable | None = None
         self._busy_until = 0.0
 
     async def open(self, dialer: Dialer, timeout: float) -> None:
-        """Connect, and wait until the other side has shown that it speaks HTTP/2.
+        """Connect, and wait for the server's SETTINGS frame, which shows that it speaks HTTP/2.
 
-        Raises Unreachable.  No call is sent before that, so none is in doubt after a failure.
+        Raises Unreachable.  No call is sent until then, so a failure never leaves a call's outcome
+        unknown.
         """
-        self.is_connected = True  # first, because the connection may be lost at once
+        # Set this before connecting, because connection_lost() may be called immediately.
+        self.is_connected = True
         try:
             self._stream = await dialer.connect(self.endpoint, self, timeout, "h2")
         except BaseException:
@@ -210,7 +224,7 @@ class Connection:
             self._flush()
 
     def half_close(self, call: Call) -> None:
-        """End the requests of a call, all of which have been sent."""
+        """Close the request side of a call.  All its request data must already have been sent."""
         if call.number in self._calls and not call.is_last:
             call.is_last = True
             self._unsent.append(frame(_DATA, h2.END_STREAM, call.number, b""))
@@ -227,18 +241,18 @@ class Connection:
             self._close_if_idle()
 
     def interrupt(self, reason: str) -> None:
-        """End the calls that can continue elsewhere."""
+        """Abort the calls that can be retried on another member."""
         for call in [each for each in self._calls.values() if each.can_move]:
             self._give_up(call, reason)
 
     def retire(self) -> None:
-        """Take no more calls, and close the connection after the last one."""
+        """Accept no new calls, and close the connection when the last call has finished."""
         self.is_usable = False
         self._is_ending = True
         self._close_if_idle()
 
     def close(self) -> None:
-        """End all calls, and the connection."""
+        """Close the connection immediately, failing all calls in flight."""
         self._abort("it was closed")
 
     async def until_closed(self) -> None:
@@ -275,7 +289,7 @@ class Connection:
             self._timer = self._runtime.call_later(CHECK_SECONDS, self._check)
 
     def _check(self) -> None:
-        """Send what has waited, and give the connection up if the member does not answer."""
+        """Flush deferred frames.  If a call has timed out, fail it and retire the connection."""
         self._timer = None
         now = self._runtime.seconds()
         self._flush()
@@ -291,7 +305,7 @@ class Connection:
     # -- sending ---------------------------------------------------------------------------------
 
     def _frame(self, call: Call) -> None:
-        """Queue as much of the call's data as the windows allow."""
+        """Queue as much of the call's unsent data as the flow control windows allow."""
         while (size := min(len(call.unsent), h2.FRAME_BYTES, call.window, self._window)) > 0:
             piece = call.unsent[:size]
             call.unsent = call.unsent[size:]
@@ -301,7 +315,7 @@ class Connection:
             self._window -= size
 
     def _send_later(self, data: bytes) -> None:
-        """Send a frame with the next call: a write of its own would cost as much as a call."""
+        """Queue a frame for the next write, as a separate write would cost as much as a call."""
         self._unsent.append(data)
         self._check_soon()
 
@@ -384,7 +398,10 @@ class Connection:
         self._changed.notify()
 
     def _go_away(self, last: int) -> None:
-        """The member stops.  It has not begun the calls after ``last``, and waits for watches."""
+        """Handle GOAWAY: the member is shutting down, and has not started streams after ``last``.
+
+        It waits for open watches before it exits, so move those to another member.
+        """
         self.retire()
         for call in [each for each in self._calls.values() if each.number > last]:
             self._end(call, CallFailed("it is stopping", Kind.NOT_STARTED))

@@ -1,7 +1,7 @@
-"""The errors of etcd: whether a call may have taken effect, and whether to ask another member.
+"""Classifies etcd's errors: whether the call may have taken effect, and whether to retry it.
 
-They are recognised by their texts, because the codes differ between versions.  A learner, for
-example, answers with UNAVAILABLE in etcd 3.5, and with FAILED_PRECONDITION in 3.6.
+Errors are recognised by their message, because the status codes differ between etcd versions.  For
+example, a learner responds with UNAVAILABLE in etcd 3.5, but with FAILED_PRECONDITION in 3.6.
 """
 
 from __future__ import annotations
@@ -30,8 +30,11 @@ LEASE_NOT_FOUND = "lease not found"
 LEASE_EXISTS = "lease already exists"
 KEY_NOT_FOUND = "key not found"
 NO_SPACE = "database space exceeded"
-"""The only refusal of a call that may have taken effect: etcd applies the writes that are in its
-log when it exceeds its quota, and answers them with this error."""
+"""The only etcd error that rejects a call which may still have taken effect.
+
+When etcd exceeds its quota, it applies the writes that are already in its log, yet responds to them
+with this error.
+"""
 TOO_LARGE = ("too many operations", "request is too large", "message larger than max")
 
 _NOT_STARTED = (
@@ -84,11 +87,11 @@ _MEANINGS: dict[str, tuple[type[UringError], str]] = {
         "and then run `etcdctl alarm disarm`",
     ),
 }
-"""Parts of etcd's errors, with the errors that our own nodes have for them."""
+"""Maps substrings of etcd's error messages to the equivalent uring error class and message."""
 
 
 class CallFailed(Exception):
-    """One attempt of a call has failed."""
+    """A single attempt at a call has failed.  ``kind`` says whether it can be retried."""
 
     def __init__(self, text: str, kind: Kind) -> None:
         super().__init__(text)
@@ -105,18 +108,18 @@ class CallFailed(Exception):
 
 
 class Refusal(Exception):
-    """etcd has refused a call.  The text is etcd's."""
+    """etcd has rejected a call.  The exception's message is etcd's error message."""
 
     def __init__(self, text: str, is_repeated: bool = False) -> None:
         super().__init__(text)
         self.is_repeated = is_repeated
-        """Whether an earlier attempt, whose answer was lost, may have taken effect."""
+        """Whether an earlier attempt, whose response was lost, may have taken effect."""
 
     def says(self, *parts: str) -> bool:
         return any(part in str(self) for part in parts)
 
     def to_error(self) -> UringError:
-        """Return the error that a node of uring has for the same problem."""
+        """Return the error that a uring node would raise for the same problem."""
         for part, (kind, reason) in _MEANINGS.items():
             if self.says(part):
                 return kind(reason)
@@ -124,9 +127,9 @@ class Refusal(Exception):
 
 
 def full_in_doubt(refusal: Refusal) -> errors.OutcomeUnknown:
-    """Return the error for a write that etcd may have applied, although it has said NO_SPACE."""
+    """Return the error for a write that etcd may have applied despite responding with NO_SPACE."""
     return errors.OutcomeUnknown(f"the request may have taken effect; {refusal.to_error()}")
 
 
 class LoginFailed(Unavailable):
-    """etcd requires a login, or refuses the password."""
+    """etcd requires a login, or has rejected the password."""

@@ -1,4 +1,4 @@
-"""The methods of etcd's API that uring calls."""
+"""The gRPC methods of etcd's API that uring calls."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ class Method(Generic[R]):
     name: str
     response: type[R]
     is_read: bool = False
-    """Whether it changes nothing, however often it is called."""
+    """Whether the method has no side effects, so that it is always safe to retry."""
     has_header: bool = True
-    """Whether its response has a header in all versions of etcd."""
+    """Whether the method's response has a header in all versions of etcd."""
     is_stream: bool = False
-    """Whether it takes a stream of requests.  A call then keeps its half of the stream open until
-    it has the answer: etcd's gRPC proxy takes the end of the requests for the end of the call."""
+    """Whether the method takes a stream of requests.
+
+    If so, the client keeps its side of the stream open until the response arrives, because etcd's
+    gRPC proxy treats a half-close as the end of the call.
+    """
 
 
 RANGE = Method("KV/Range", m.RangeResponse, is_read=True)
