@@ -148,14 +148,14 @@ class CheckerTests(SynchronousTestCase):
             (root / path).write_text(content)
         return [line.partition(": ")[2] for line in problems(root)]
 
-    def test_sound_links(self):
+    def test_valid_links_are_accepted(self):
         text = (
             "# Top\n[a](../docs/locks.md#uring-lock) [b](../docs/locks.md#options-1) [c](#top)\n"
             "[d](https://example.org/gone.md) `[e](gone.md)`\n```\n[f](gone.md)\n```\n"
         )
         self.assertEqual(self.check("examples/README.md", text), [])
 
-    def test_broken_links(self):
+    def test_broken_links_are_reported(self):
         for text, target in {
             "[two\nlines](gone.md)": "gone.md",
             "[`code`](locks.md#comment)": "locks.md#comment",
@@ -168,11 +168,11 @@ class CheckerTests(SynchronousTestCase):
         }.items():
             self.assertEqual(self.check("docs/page.md", text), [target])
 
-    def test_sound_pointers(self):
+    def test_valid_references_in_code_are_accepted(self):
         text = 'docs/locks.md#options, "Options" in docs/locks.md, doc/log_format.md of LevelDB'
         self.assertEqual(self.check("src/module.py", text), [])
 
-    def test_broken_pointers(self):
+    def test_broken_references_in_code_are_reported(self):
         for text, target in {
             "# See docs/gone.md.": "docs/gone.md",
             "# See locks.md.": "locks.md",

@@ -51,15 +51,15 @@ class GeneratedTests(SynchronousTestCase):
     def assert_refused(self, generate, name):
         self.assertIn(name, str(self.assertRaises(LookupError, generate)))
 
-    def test_new_finding(self):
+    def test_an_undocumented_finding_stops_the_generator(self):
         self.patch(doctor, "Kind", [*doctor.Kind, "new trouble"])
         self.assert_refused(doctor.findings, "new trouble")
 
-    def test_new_variable(self):
+    def test_an_undocumented_variable_stops_the_generator(self):
         self.patch(variables, "VARIABLES", {*variables.VARIABLES, "URING_NEW"})
         self.assert_refused(variables.of_clients, "URING_NEW")
 
-    def test_new_constants(self):
+    def test_an_undocumented_constant_stops_the_generator(self):
         for module, generate, name in (
             (exit_codes, errors.exit_codes_of_commands, "9"),
             (keyspace_limits, limits.fixed, "NEW_MAX"),
@@ -104,7 +104,7 @@ class MetricsTests(TestCase):
 
 
 class HandWrittenTests(SynchronousTestCase):
-    def test_routes(self):
+    def test_every_route_is_documented(self):
         description = json.loads(
             files("uring.server.api.rest").joinpath("openapi.json").read_bytes()
         )

@@ -21,7 +21,7 @@ def example(mark_class=False, mark_method=False):
 
 
 class SelectionTests(SynchronousTestCase):
-    def test_decorator(self):
+    def test_slow_marks_a_class_or_a_method(self):
         self.assertFalse(is_slow(example()))
         self.assertTrue(is_slow(example(mark_class=True)))
         self.assertTrue(is_slow(example(mark_method=True)))

@@ -13,7 +13,7 @@ from tests.selection import slow
 
 class FleetTests(SynchronousTestCase):
     @slow
-    def test_own_clients(self):
+    def test_a_fleet_of_uring_clients_keeps_all_its_leases(self):
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
         cluster = Uring(directory, Folder)

@@ -107,7 +107,7 @@ class ScheduleTransferTests(SchedulesTestCase):
         record = {"timers/mail/timer/runs": runs["timers/mail/timer/runs"]}
         self.assertEqual((self.stored(), importing.kept_timers), (present | record | new, 1))
 
-    def test_large_timers(self):
+    def test_large_timers_are_imported_in_several_transactions(self):
         data = msgspec.Raw(json.dumps("\\" * 32_000).encode())
         keys = {}
         for number in range(42):

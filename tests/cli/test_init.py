@@ -25,7 +25,7 @@ from uring.server.security import secure
 
 
 class AddressTests(SynchronousTestCase):
-    def test_forms(self):
+    def test_addresses_are_normalized(self):
         for text, expected in {
             "DB1.Example.": "db1.example:8080",
             "https://db1:9/": "db1:9",
@@ -36,7 +36,7 @@ class AddressTests(SynchronousTestCase):
         }.items():
             self.assertEqual(str(Address.parse(text)), expected)
 
-    def test_refused(self):
+    def test_invalid_addresses_are_rejected(self):
         wrong = 'a:0 a:65536 a:b a..b a"b a,b 0.0.0.0 :: 10.0.0.256 node-2.uring ssl http://a *.a'
         for text in ("", *wrong.split()):
             self.assertRaises(ValueError, Address.parse, text)
@@ -184,7 +184,7 @@ class InitTests(SynchronousTestCase):
         self.init("--add", "y")
         self.assertEqual(own.read_text(), before)
 
-    def test_client_certificates(self):
+    def test_client_certificates_are_issued_required_and_renewed(self):
         self.init("a")
         self.assertIn("--require-certificates", self.init("--client=app", "--valid-for=1h"))
         self.assertIsNone(self.options(1).client_ca)
@@ -206,7 +206,7 @@ class InitTests(SynchronousTestCase):
             self.assertGreater(lifetime, timedelta(days=364))
             self.assertEqual(stat.S_IMODE((folder / "client.key").stat().st_mode), 0o600)
 
-    def test_refused_clients(self):
+    def test_an_invalid_or_duplicate_client_name_changes_nothing(self):
         self.init("--client=app", code=6)
         self.init("a", "--client=app")
         before = self.contents()
@@ -227,7 +227,7 @@ class InitTests(SynchronousTestCase):
         line = re.search(r".* uring --config .*", self.init("a", PATH=str(self.home)))[0]
         self.assertTrue(os.access(shlex.split(line)[0], os.X_OK), line)
 
-    def test_unit(self):
+    def test_the_systemd_unit_is_valid_and_loads_the_key_as_a_credential(self):
         self.init("a")
         unit = self.folder / "node-1" / "uring.service"
         text = unit.read_text()

@@ -49,7 +49,7 @@ class FolderTestCase(SynchronousTestCase):
 
 
 class UsageTests(FolderTestCase):
-    def test_refused(self):
+    def test_invalid_options_create_no_folder(self):
         for words in (
             ["--compose", "db1"],
             ["--compose", "--renew"],
@@ -77,7 +77,7 @@ class ComposeTests(FolderTestCase):
     def endpoints(self, name="admin"):
         return tomllib.loads((self.folder / name / "config.toml").read_text())["endpoints"]
 
-    def test_three_nodes(self):
+    def test_the_project_has_three_nodes_on_consecutive_ports(self):
         self.init("--compose", "--port=7000", "--name=locks")
         services = self.project()["services"]
         self.assertEqual(list(services), ["uring-1", "uring-2", "uring-3"])
@@ -207,7 +207,7 @@ class KubernetesTests(FolderTestCase):
             {file: file.read_bytes() for file in self.folder.glob("node-*/*")},
         )
 
-    def test_files(self):
+    def test_the_manifests_match_the_settings_and_certificates(self):
         self.init(*KUBERNETES)
         objects = self.objects()
         self.assertEqual(next(iter(objects)), ("Namespace", "uring"))

@@ -128,7 +128,7 @@ class LoadTests(SynchronousTestCase):
         self.successResultOf(done)
         self.assertEqual([each.count for each in load.latencies.values()], [0, 5])
 
-    def test_warm_up(self) -> None:
+    def test_replies_during_the_warm_up_are_not_counted(self) -> None:
         load = self.load(count=3, window=1, warm_up=1.0)
         done = self.run_load(load, [connection := FakeConnection()])
         connection.answer()
@@ -149,7 +149,7 @@ class LoadTests(SynchronousTestCase):
         self.assertEqual(load.errors, {"OutcomeUnknown": 1, "503": 1})
         self.assertEqual((silent.sent, load.answered), (1, 2))
 
-    def test_strict(self) -> None:
+    def test_a_strict_load_fails_on_the_first_error(self) -> None:
         done = self.run_load(self.load(is_strict=True), [connection := FakeConnection()])
         connection.answer(BadRequest("wrong"))
         self.failureResultOf(done, BadRequest)

@@ -121,7 +121,7 @@ class CronTests(CommandTestCase):
         self.uring("schedules", "remove", "job")
         self.assertEqual(list(self.client.keys()), [])
 
-    def test_refused(self):
+    def test_an_invalid_expression_or_unknown_schedule_is_an_error(self):
         self.assertIn("bad hour", self.uring("cron", "job", "0 24 * * *", "true", code=2))
         self.uring("schedules", "pause", "unknown", code=1)
 

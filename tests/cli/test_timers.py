@@ -55,7 +55,7 @@ class TimerTests(CommandTestCase):
         self.timers("keep", "mail", "0")
         self.assertEqual([each.key for each in self.client.keys("timers")], ["timers/mail/options"])
 
-    def test_refused(self):
+    def test_invalid_options_are_explained_and_store_nothing(self):
         cases = {
             "exactly one of": ["--after=1s", "--every=1s"],
             "needs an offset": ["--at=2200-01-01T00:00"],
@@ -70,7 +70,7 @@ class TimerTests(CommandTestCase):
         said = self.timers("-e", "etcd://app:hunter2@127.0.0.1:1?x=1", code=2)
         self.assertEqual(("question mark" in said, "hunter2" in said), (True, False))
 
-    def test_failed(self):
+    def test_a_failed_timer_is_listed_and_reported_until_it_is_cancelled(self):
         def job(run):
             raise OSError("no route")
 

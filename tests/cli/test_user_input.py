@@ -129,7 +129,7 @@ class TokenTests(CommandTestCase):
         self.uring("get", "k", *words, **variables)
         return self.token
 
-    def test_precedence(self):
+    def test_an_option_overrides_a_variable_and_the_stored_token(self):
         self.assertEqual(self.sent(), "stored")
         for variable in (
             {"URING_TOKEN": "variable"},
@@ -192,7 +192,7 @@ class TokenTests(CommandTestCase):
         ):
             self.assertEqual(self.sent(*words), "stored", words)
 
-    def test_other_nodes(self):
+    def test_the_stored_token_is_not_sent_to_other_nodes(self):
         for endpoints in ("a:1", "b:2", "c:1", "b:1,c:1"):
             self.assertIsNone(self.sent("-e", endpoints), endpoints)
             self.assertIsNone(self.sent(URING_ENDPOINTS=endpoints), endpoints)

@@ -39,7 +39,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
             self.start(lock.release())
         self.pass_time(RELEASE_SECONDS)
 
-    def test_released_locks(self):
+    def test_locks_released_in_an_outage_are_deleted_afterwards(self):
         self.released_in_outage("a", "b", "c")
         self.recover()
         self.assertEqual(self.keys(), [])
@@ -58,7 +58,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual((lock.is_held, self.keys()), (False, [lock.key]))
 
-    def test_election(self):
+    def test_a_leader_is_reelected_without_waiting_for_its_old_lease(self):
         tokens = []
 
         async def lead(leadership):
@@ -70,13 +70,13 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual((len(tokens), len(self.keys())), (2, 1))
 
-    def test_group(self):
+    def test_a_member_replaces_its_old_key_after_an_outage(self):
         member = self.done(self.client.group("api", TTL).join("me").start())
         self.outage()
         self.recover()
         self.assertEqual((member.is_current, self.keys()), (True, [member.key]))
 
-    def test_schedules(self):
+    def test_a_schedule_worker_replaces_its_old_key_after_an_outage(self):
         async def job(run):
             pass
 
@@ -111,7 +111,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.pass_time(1)
         self.assertNotIn(before, self.keys())
 
-    def test_partitions(self):
+    def test_a_worker_stopped_in_an_outage_is_removed_afterwards(self):
         jobs = self.client.partitions("jobs", 2, ttl=TTL)
         self.start(jobs.run(lambda part: part.wait_lost()))
         self.assertEqual(len(self.keys("partitions/jobs/workers/")), 1)
@@ -130,7 +130,7 @@ class FormerLeaseTests(MemoryClusterTestCase):
         self.recover()
         self.assertEqual(self.keys(), [key])
 
-    def test_bounded(self):
+    def test_only_a_limited_number_of_leases_is_remembered(self):
         self.patch(abandoned_leases, "LEASES_MAX", 2)
         self.released_in_outage("a", "b", "c")
         self.recover()

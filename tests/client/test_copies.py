@@ -23,7 +23,7 @@ class CopyTests(TestCase):
         self.node = await start_node()
         self.addCleanup(self.node.stop)
 
-    def test_blocking(self):
+    def test_a_copy_of_a_blocking_client_is_independent(self):
         def check():
             with sync.Client(self.node.endpoint, timeout=42) as client, client.lock("a") as lock:
                 for copier in COPIERS:
@@ -47,14 +47,14 @@ class CopyTests(TestCase):
 
         return deferToThread(check)
 
-    def test_asyncio(self):
+    def test_an_asyncio_client_can_be_copied(self):
         async def check():
             async with uring.client.asyncio.Client(self.node.endpoint) as client:
                 await self.check_copies(client)
 
         return deferToThread(asyncio.run, check())
 
-    async def test_twisted(self):
+    async def test_a_copy_of_a_twisted_client_keeps_the_reactor(self):
         async with uring.client.Client(self.node.endpoint) as client:
             await self.check_copies(client)
             self.assertIs(copy.deepcopy(client).reactor, client.reactor)

@@ -66,10 +66,10 @@ class HostTestCase(ProcessTestCase):
 
 @slow
 class HostTests(HostTestCase):
-    async def test_without_twisted(self):
+    async def test_the_client_works_without_twisted(self):
         await self.check(EVERYTHING)
 
-    async def test_etcd(self):
+    async def test_the_client_works_on_etcd(self):
         server = shared_etcd()
         await self.check(EVERYTHING, address=f"etcd://{server.endpoint}/hosts")
 

@@ -41,6 +41,6 @@ class JsonTests(SynchronousTestCase):
         for value in (b"bytes", float("nan"), "\ud800", {1, 2}):
             self.assertRaises(InvalidType, encode, {"then": [value]})
 
-    def test_invalid(self):
+    def test_invalid_json_raises_value_error(self):
         for text in (b"\xff", b"{", b"[" * 100_000):
             self.assertRaises(ValueError, decode, text)

@@ -135,7 +135,7 @@ async def main(database: AsyncDatabase, session: AsyncSession) -> None:
 
 class TypeTests(SynchronousTestCase):
     @slow
-    def test_program(self):
+    def test_mypy_accepts_a_typed_program(self):
         self.check(PROGRAM)
 
     @slow

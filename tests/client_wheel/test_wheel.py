@@ -113,11 +113,11 @@ class WheelTests(TestCase):
         output = await deferToThread(run, python, "-I", PROGRAM, platform, node.endpoint)
         self.assertEqual(output, "done\n")
 
-    def test_linux(self):
+    def test_the_wheel_works_on_linux(self):
         return self.use("linux")
 
-    def test_macos(self):
+    def test_the_wheel_works_on_simulated_macos(self):
         return self.use("darwin")
 
-    def test_windows(self):
+    def test_the_wheel_works_on_simulated_windows(self):
         return self.use("win32")

@@ -69,7 +69,7 @@ def python_problem(line):
 class SurfaceTests(TestCase):
     timeout = 60
 
-    def test_python(self):
+    def test_released_python_names_still_exist(self):
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
             problems = {line: python_problem(line) for line in sorted(recorded("python"))}
         self.assertEqual([f"{line}: {why}" for line, why in problems.items() if why], [])
@@ -78,11 +78,11 @@ class SurfaceTests(TestCase):
         old = recorded("command", "variable", "exit", "option", "route", "message", "error")
         self.assertEqual(sorted(old - surface.static_surface()), [])
 
-    def test_limits(self):
+    def test_released_limits_are_still_accepted(self):
         with warnings.catch_warnings(action="ignore", category=FutureWarning):
             AllLimits.of({line.split()[1]: "1" for line in recorded("limit")})
 
-    async def test_metrics(self):
+    async def test_released_metrics_still_exist(self):
         node = await start_node()
         self.addCleanup(node.stop)
         response = await treq.get(f"http://{node.endpoint}/metrics", persistent=False)
@@ -110,11 +110,11 @@ class CoverageTests(SynchronousTestCase):
 class CheckerTests(SynchronousTestCase):
     """The checks of Python's names find what would break a program."""
 
-    def test_compatible_signatures(self):
+    def test_compatible_signatures_are_accepted(self):
         for function in (lambda key, ttl=1, new=2, *, wait=3: 0, lambda *args, **kwargs: 0):
             self.assertIsNone(call_problem(function, "(key, ttl=, *, wait=)"))
 
-    def test_incompatible_signatures(self):
+    def test_incompatible_signatures_are_reported(self):
         for function in (
             lambda key, ttl=1: 0,
             lambda name, ttl=1, *, wait=3: 0,
@@ -124,6 +124,6 @@ class CheckerTests(SynchronousTestCase):
         ):
             self.assertIsNotNone(call_problem(function, "(key, ttl=, *, wait=)"))
 
-    def test_missing_names(self):
+    def test_missing_names_are_reported(self):
         for line in ("uring.gone", "uring.errors:Gone", "uring.errors:NotFound < Conflict"):
             self.assertIsNotNone(python_problem(f"python {line}"), line)

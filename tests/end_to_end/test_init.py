@@ -84,7 +84,7 @@ class InitTests(SynchronousTestCase):
         with context.wrap_socket(plain, server_hostname="lb.example") as secure:
             return secure.getpeercert()["serialNumber"]
 
-    def test_client_certificates(self):
+    def test_a_client_connects_with_its_generated_certificate(self):
         printed = self.uring("init", self.address(1), "--client=app", "--require-certificates")
         self.start(1)
         wait_until(lambda: "serves at" in (self.folder / "1.log").read_text())

@@ -12,7 +12,7 @@ from tests.selection import slow
 
 @slow
 class PageTests(SynchronousTestCase):
-    def test_commands(self):
+    def test_the_commands_of_the_page_work(self):
         if reason := sandbox.lacking():
             raise SkipTest(reason)
         words = [sys.executable, "-m", "tests.end_to_end.one_node"]

@@ -46,7 +46,7 @@ class SteeringTests(CommandTestCase):
     async def steer(self, action, *words, **expected):
         return await self.uring("partitions", action, NAME, *words, **expected)
 
-    async def test_actions(self):
+    async def test_drain_pause_resume_and_end_wait_take_effect(self):
         one, two = self.start_worker("one"), self.start_worker("two")
         await self.until_sizes((one, 4), (two, 4))
         self.assertEqual(await self.steer("drain", "one", "--wait=60"), "one is drained\n")

@@ -149,7 +149,7 @@ class WorkerTests(WorkerTestCase):
         self.assertEqual(await self.until_owners(one=4, two=4), before)
 
     @slow
-    async def test_example(self) -> None:
+    async def test_the_example_program_works(self) -> None:
         await self.check_example((await self.formed(1)).clients[0].rest.address)
 
     @slow
@@ -168,7 +168,7 @@ class WorkerTests(WorkerTestCase):
         self.assertIsNone(await stuck.ended)  # by a signal
 
     @slow
-    async def test_asyncio(self) -> None:
+    async def test_asyncio_workers_survive_a_restart_and_a_resize(self) -> None:
         await self.check_restart(ASYNCIO)
         self.endpoints = self.client.address
         heads, line = (await self.uring("partitions")).splitlines()
@@ -203,5 +203,5 @@ class WorkerTests(WorkerTestCase):
         self.assertNotIn("abandon", await self.uring("ring"))
 
     @slow
-    async def test_twisted(self) -> None:
+    async def test_twisted_workers_survive_a_restart(self) -> None:
         await self.check_restart(TWISTED)

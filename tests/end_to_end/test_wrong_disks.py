@@ -46,7 +46,7 @@ class WrongDiskTests(CommandTestCase):
         server.start()
         await self.until(serves)
 
-    async def test_directory_disappears(self):
+    async def test_a_node_exits_if_its_directory_disappears(self):
         (server,) = (await self.formed(1)).servers
         shutil.move(server.data_dir, self.directory / "elsewhere")
         self.assertEqual(await server.ended(), 1)

@@ -64,7 +64,7 @@ class FullTests(EtcdTestCase):
         self.fill(methods.TXN, is_applied=False)
         self.assertEqual(await self.kinds(Put(b"ka", b"")), [DiskFull])
 
-    async def test_markers(self):
+    async def test_writes_that_a_full_etcd_applied_return_their_results(self):
         self.fill(methods.TXN, is_applied=True)
         puts = [Once(name, Put(b"k" + name.encode(), b"")) for name in "ab"]
         self.assertEqual(await self.kinds(*puts), [PutResult] * 2)
@@ -79,7 +79,7 @@ class FullTests(EtcdTestCase):
             self.fill(method, is_applied=True, can_read=False)
             self.assertEqual(await self.kinds(command), [OutcomeUnknown])
 
-    async def test_grant(self):
+    async def test_a_grant_on_a_full_etcd_reports_whether_it_may_exist(self):
         for is_applied, kind in ((True, OutcomeUnknown), (False, DiskFull)):
             self.fill(methods.GRANT, is_applied)
             self.assertEqual(await self.kinds(Grant(5000)), [kind])

@@ -42,7 +42,7 @@ class ProxyTests(EtcdTestCase):
         (ended,) = await write(self.engine, KeepAlive(self.lease.id))
         self.assertEqual((renewed.alive, ended.alive), (True, False))
 
-    def test_witness(self):
+    def test_the_witness_renews_and_revokes_a_lease_through_a_proxy(self):
         lease = EtcdLease(self.lease.id, {"key": b"/proxy/".hex(), "login": None})
         connect = partial(socket.create_connection, (HOST, self.port), 30)
         found = [lease.ask(method, connect, self.endpoint) for method in ("POST", "DELETE", "POST")]

@@ -116,7 +116,7 @@ class ChannelTests(SynchronousTestCase):
             fail(member)
             self.check_moved_on(writing)
 
-    def test_refused(self):
+    def test_an_oversized_message_becomes_too_large(self):
         writing, member = self.begin()
         member.answer(None, 8, "grpc: received message larger than max (3 vs. 2)")
         self.assertIsInstance(self.failureResultOf(writing, Refusal).value.to_error(), TooLarge)

@@ -43,7 +43,7 @@ class MarkerTests(EtcdTestCase):
             self.assertEqual(await write(self.other, Once(str(number), command)), first)
             self.assertEqual((await read(self.engine, Range(b"k", b"l")))[0].items, before[0].items)
 
-    async def test_reused(self):
+    async def test_a_reused_idempotency_key_is_rejected(self):
         await write(self.engine, Once("a", Put(b"ka", b"1")))
         with self.assertRaises(IdempotencyKeyReused):
             await write(self.other, Once("a", Put(b"ka", b"2")))
@@ -133,12 +133,12 @@ class LostAnswerTests(EtcdTestCase):
         self.proxy.has_marker = has_marker
         self.proxy.meanwhile.append(meanwhile)
 
-    async def test_put(self):
+    async def test_a_put_is_not_applied_twice(self):
         self.lose_answer()
         self.assertEqual(await self.client.put("a", "lose"), self.applied_at)
         self.assertEqual(await self.client.get("a"), "newer")
 
-    async def test_batch(self):
+    async def test_a_batch_of_puts_is_not_applied_twice(self):
         await self.client.get("a")
         self.lose_answer()
         puts = [self.client.put(key, "lose" if key == "a" else "") for key in "bcad"]
@@ -170,4 +170,4 @@ class LostAnswerTests(EtcdTestCase):
         with self.assertRaises(OutcomeUnknown):
             await self.client.txn(absent, [*ops, put_op("a", "lose")])
         await self.client.delete("a")
-        await self.test_put()
+        await self.test_a_put_is_not_applied_twice()

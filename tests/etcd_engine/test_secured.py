@@ -175,7 +175,7 @@ class HealthTests(SecuredTestCase):
         self.assertRaises(DiskFull, client.lock("full").acquire)
         self.assertEqual(client.delete("full"), "1")
 
-    def test_corrupt(self):
+    def test_a_corruption_alarm_is_reported(self):
         client = self.client()
         client.get("a")
         self.alarm("CORRUPT")

@@ -79,10 +79,10 @@ class PageTests(ReaderTestCase):
         self.assertGreater(len(reports), 0)
         self.assertEqual(len(reports), len(set(reports)))
 
-    def test_readme(self):
+    def test_the_examples_of_the_readme_work(self):
         self.assert_reported_once(self.read("README.md", has_node=False))
 
-    def test_tutorial(self):
+    def test_the_examples_of_the_tutorial_work(self):
         self.read("docs/tutorial.md", has_node=False)
 
     def test_fastapi(self):
@@ -141,10 +141,10 @@ class WrongPageTests(ReaderTestCase):
     def test_module_without_the_block(self):
         self.refuse(f"<!-- test: {__name__} -->\n```sql\nSELECT 1;\n```", "does not have")
 
-    def test_failed_command(self):
+    def test_a_failed_command_is_reported(self):
         self.refuse("```bash\nfalse\n```", "false has failed")
 
-    def test_other_output(self):
+    def test_different_output_is_reported(self):
         self.refuse("```console\n$ echo 12\n1\n```", "at the end of")
         self.refuse("```console\n$ echo 1\n$ true\n1\n```", "at the end of")
         self.refuse("```console\n$ echo 7; echo 7\n4711\n4712\n```", "at the end of")

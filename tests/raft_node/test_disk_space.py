@@ -72,7 +72,7 @@ class GrowthTests(SynchronousTestCase):
         self.assertFalse(grows(Txn((), (owner,)), state))
         self.assertTrue(grows(Put(owner.key, bytes(2000)), state))
 
-    def test_imported_rings(self) -> None:
+    def test_importing_a_ring_counts_as_growth(self) -> None:
         self.assertTrue(grows(Txn((), (Put(b"sring/a", b""),), label=IMPORT), MemoryState()))
 
 

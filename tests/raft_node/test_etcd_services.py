@@ -31,7 +31,7 @@ class MemberTests(ServicesTestCase):
         for node_id in self.harnesses:
             self.call(node_id, cluster.publish, node_id, f"http://client:{node_id}")
 
-    def test_simultaneous_additions(self):
+    def test_simultaneous_additions_get_different_ids(self):
         urls = {2: ("http://a:1",), 3: ("http://b:1",)}
         calls = [self.begin(n, cluster.add, m.MemberAddRequest(url)) for n, url in urls.items()]
         self.pass_time(3)
@@ -72,7 +72,7 @@ class MemberTests(ServicesTestCase):
         self.assertEqual([each.ID for each in removed.members], [2, 3])
         self.assertEqual([*self.harnesses[2].node.engine.members()], [2, 3])
 
-    def test_without_quorum(self):
+    def test_member_list_and_a_stale_backup_work_without_a_quorum(self):
         del self.harnesses[2], self.harnesses[3]
         self.pass_time(3)
         listed = self.call(1, cluster.member_list, m.MemberListRequest())
@@ -105,7 +105,7 @@ class LeaseTests(ServicesTestCase):
         self.pass_time(1)
         self.assertIn(self.left(1, 5), (18, 19))
 
-    def test_negative_ids(self):
+    def test_leases_with_negative_ids_are_listed_and_expire(self):
         self.found(2)
         for lease_id in (-1, -(2**63)):
             self.assertEqual(

@@ -150,7 +150,7 @@ class LargeResultTests(LeaderTestCase):
         self.do(Once("key", self.txn))
         self.assertEqual(self.do(Once("key", self.txn))[0].code, "outcome_unknown")
 
-    def test_unreadable(self):
+    def test_a_result_that_cannot_be_completed_is_outcome_unknown(self):
         self.patch(omitted_values.history, "changes_after", lambda *arguments: iter(()))
         answers = self.do(self.txn)
         self.scanner.run_all()

@@ -69,7 +69,7 @@ class HistoryCompactionTests(SynchronousTestCase):
         self.assertEqual(self.floor(harness, 4), 21)
         self.assertIn(self.floor(harness, 20), (41 - 8, 41 - 7))
 
-    def test_client_compacts(self) -> None:
+    def test_recent_history_is_kept_if_clients_compact(self) -> None:
         self.patch(history_compaction, "NEWEST_REVISIONS", 8)
         harness = self.start(history_seconds=1, client_compacts=True)
         self.puts(harness, 20)

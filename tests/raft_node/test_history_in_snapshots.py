@@ -43,7 +43,7 @@ class HistoryInSnapshotsTests(HarnessClusterTestCase):
         digests = {StateMachine().digest(each.directory.state) for each in self.harnesses.values()}
         self.assertEqual(len(digests), 1)
 
-    def test_backup(self):
+    def test_a_backup_omits_the_history(self):
         backup, pieces = self.leader.node.engine.begin_backup(), []
         while not pieces or pieces[-1]:
             backup.next(pieces.append)

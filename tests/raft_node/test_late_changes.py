@@ -46,7 +46,7 @@ class LateChangeTests(HarnessClusterTestCase):
         self.start(4)
         self.failureResultOf(self.run_at(4, Stamp()), NotMember)
 
-    def test_removal(self):
+    def test_a_late_removal_does_not_remove_a_readded_member(self):
         self.remove_and_add()
         self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
         self.assertIn(4, self.leader.engine.members())
@@ -66,7 +66,7 @@ class LateChangeTests(HarnessClusterTestCase):
         self.pass_time(2)
         self.assertIn(4, self.leader.engine.members())
 
-    def test_refused_removal(self):
+    def test_a_failed_removal_stays_failed_when_it_is_retried(self):
         self.failureResultOf(self.run_at(2, members.RemoveNode(4), self.call), NotFound)
         self.add_learner()
         self.failureResultOf(self.run_at(3, members.RemoveNode(4), self.call), Conflict)
@@ -82,12 +82,12 @@ class LateChangeTests(HarnessClusterTestCase):
         transfer = self.run_at(3, members.TransferLeader(2), self.call)
         self.failureResultOf(transfer, IdempotencyKeyReused)
 
-    def test_expired(self):
+    def test_a_removal_with_an_expired_stamp_changes_nothing(self):
         self.add_learner()
         self.failureResultOf(self.run_at(2, members.RemoveNode(4), Call("a", 99)), StampExpired)
         self.assertIn(4, self.leader.engine.members())
 
-    def test_transfer(self):
+    def test_a_late_transfer_does_not_move_the_leadership_again(self):
         self.successResultOf(self.run_at(3, members.TransferLeader(2), self.call))
         self.successResultOf(self.run_at(3, members.TransferLeader(1)))
         self.failureResultOf(self.run_at(3, members.TransferLeader(2), self.call), Conflict)

@@ -68,7 +68,7 @@ class ClusterTests(RenewalTestCase):
         self.pass_time(0.2)
         self.assertGreater(self.successResultOf(left), 1.5)
 
-    def test_one_message(self):
+    def test_concurrent_renewals_share_one_message(self):
         answers = [self.follower.submit(KeepAlive(1)) for _ in range(5)]
         self.follower.settle()
         requests = [each for _, each in self.follower.mesh.sent if type(each) is RenewalRequest]
@@ -185,7 +185,7 @@ class ClusterTests(RenewalTestCase):
         self.assertEqual(answer, [Lease(lease, 2000, True)])
         self.assertEqual(self.leader.node.raft.last_index, last + 1)
 
-    def test_lost_request(self):
+    def test_a_renewal_succeeds_although_its_request_is_lost(self):
         answer = self.follower.submit(KeepAlive(1))
         self.follower.settle()
         self.follower.mesh.sent.clear()
@@ -204,7 +204,7 @@ class ClusterTests(RenewalTestCase):
         self.assertLess(self.leader.node.leases.seconds_left(1), 1.0)
         self.flushLoggedErrors()
 
-    def test_stop(self):
+    def test_stopping_the_node_fails_pending_renewals(self):
         answer = self.follower.submit(KeepAlive(1))
         self.follower.node.stop()
         self.assertIsInstance(answer[0], Exception)
@@ -303,13 +303,13 @@ class UpgradeTests(RenewalTestCase):
 
 
 class PacingTests(SynchronousTestCase):
-    def test_first_renewal(self):
+    def test_the_first_renewal_is_sent_immediately(self):
         pacing = Pacing(TICK)
         self.assertFalse(pacing.must_wait(0.0))
         pacing.sent_at_once(0.0)
         self.assertEqual([pacing.must_wait(TICK / 2), pacing.must_wait(TICK)], [True, False])
 
-    def test_fleet(self):
+    def test_frequent_renewals_wait_for_the_next_tick(self):
         pacing = Pacing(TICK)
         for tick in range(10):
             pacing.sent_with_tick(tick * TICK, spread=TICK / 2)

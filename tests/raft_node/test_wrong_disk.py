@@ -45,7 +45,7 @@ class OlderCopyTests(HarnessClusterTestCase):
         (reason,) = self.restart(self.copy).stopped
         self.assertIn("has lost entries that it had acknowledged", reason)
 
-    def test_own_directory(self):
+    def test_a_node_restarts_normally_on_its_own_directory(self):
         harness = self.restart(self.harnesses[2].directory.path)
         self.pass_time(2)
         self.assertEqual((harness.stopped, harness.node.engine.is_current()), ([], True))
@@ -55,7 +55,7 @@ class OlderCopyTests(HarnessClusterTestCase):
         self.leader.node.context.hellos[2] = Hello(1, b"", 2, b"n" * 16, "host:2")
         self.assertEqual(self.restart(self.mktemp()).stopped, [])
 
-    def test_stops_serving(self):
+    def test_a_diverged_node_stops_serving_and_sending(self):
         harness, sink = self.harnesses[2], Recorder()
         node, term = harness.node, harness.node.raft.term
         node.context.runner.on_diverged = node.withdraw

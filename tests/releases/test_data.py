@@ -264,11 +264,11 @@ class BackupTests(DataTestCase):
         self.assertUsable()
 
     @slow
-    async def test_format_1(self):
+    async def test_a_format_1_backup_is_restored_whole(self):
         await self.check(FORMAT_1)
 
     @slow
-    async def test_format_2(self):
+    async def test_a_format_2_backup_is_restored_whole(self):
         await self.check(FORMAT_2)
 
     @slow
@@ -284,7 +284,7 @@ class BackupTests(DataTestCase):
         await self.check(RELEASE_0_5_0)
 
     @slow
-    async def test_damaged(self):
+    async def test_a_damaged_backup_is_rejected_and_leaves_no_files(self):
         backup = unpack(FORMAT_1, "backup", self.directory / "backup")
         backup.write_bytes(backup.read_bytes().replace(b"swapped", b"swopped"))
         await self.restore(backup, code=exit_codes.FAILED)

@@ -29,7 +29,7 @@ class NameTests(SecurityTestCase):
         (found,) = self.objections(["db.example"], "-e", self.ssl("10.0.0.1"))
         self.assertFalse(found.is_certain)
 
-    def test_spellings(self):
+    def test_names_match_regardless_of_case_and_trailing_dot(self):
         words = ["-e", self.ssl("0.0.0.0"), "--advertise=Shop_DB_1.:8443", "--allow-host=1LB."]
         self.assertEqual(self.objections(["shop_db_1", "1lb"], *words), [])
 
@@ -38,7 +38,7 @@ class NameTests(SecurityTestCase):
         self.authority.path.write_bytes(self.authority.pair.certificate_pem)
         self.assertEqual(self.objections([]), [])
 
-    def test_all_names(self):
+    def test_every_served_name_must_be_in_the_certificate(self):
         words = ["-e", self.ssl("0.0.0.0"), "--advertise=db1.a.example:8443", "--allow-host=lb"]
         words += ["--http", self.ssl("127.0.0.1").replace("8443", "9443")]
         self.assertEqual(self.objections(["*.a.example", "lb", "127.0.0.1"], *words), [])
@@ -58,7 +58,7 @@ class ExpiryTests(SecurityTestCase):
         status = {"id": 1, "cluster": "ab", "role": "Leader", "leader": 1}
         return diagnose_from_node(status, [own])
 
-    def test_findings(self):
+    def test_expiry_is_reported_two_weeks_ahead(self):
         self.assertEqual(self.findings(15), [])
         for days, text in ((13, "in 13 days"), (0.5, "in 12.0 hours"), (-1, "has expired")):
             (found,) = self.findings(days)

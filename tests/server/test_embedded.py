@@ -116,7 +116,7 @@ class EmbeddedNodeTests(TestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout
 
-    async def test_restart(self):
+    async def test_data_survives_a_restart(self):
         await self.start()
         async with Client(self.endpoint) as client:
             await client.put("a", "1")

@@ -112,7 +112,7 @@ class UnstoredTokenTests(SynchronousTestCase):
 
 
 class OptionTests(SynchronousTestCase):
-    def test_refused(self):
+    def test_invalid_options_are_rejected_without_showing_the_secret(self):
         for words in (
             ["--initial-cluster=a:1,b:1"],
             ["--initial-cluster=1=a:1,1=b:1"],

@@ -89,7 +89,7 @@ class MemoryReleaserTests(SynchronousTestCase):
         self.garbage = 100
         self.assertEqual(self.spend(0.1, 10), 1)
 
-    def test_dear_growth(self):
+    def test_expensive_releases_stay_rare_while_memory_grows(self):
         self.cost = 0.1
         self.spend(0.1)
         for _ in range(int(200 / CHECK_SECONDS)):

@@ -21,7 +21,7 @@ class TimerTests(SynchronousTestCase):
         self.monotonic.advance(seconds)
         self.wall.advance(seconds)
 
-    def test_order(self):
+    def test_calls_run_by_time_and_then_in_scheduling_order(self):
         self.later(2, "c")
         self.later(1, "a")
         self.later(1, "b")
@@ -61,7 +61,7 @@ class TimerTests(SynchronousTestCase):
             self.later(60, "never").cancel()
         self.assertLess(len(self.reactor._calls), 2 * CANCELLED_MIN)
 
-    def test_stop(self):
+    def test_stopping_leaves_no_pending_calls(self):
         self.later(1, "before")
         self.reactor.stop()
         self.later(1, "after")

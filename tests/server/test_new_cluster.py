@@ -120,7 +120,7 @@ class OwnerTests(KeyspaceTestCase):
         renew_state(self.state, self.state, NOW)
         self.assertEqual([each.id for each in leases.list_all(self.state, 0, 9)], [lease.id])
 
-    def test_kept(self):
+    def test_keep_owners_preserves_lock_keys(self):
         self.apply(Grant(5000), put(f"job/{1:016x}", "", 1))
         before = self.item(f"job/{1:016x}")
         renew_state(self.state, self.state, NOW, keep_owners=True)

@@ -124,7 +124,7 @@ class PluginTests(SynchronousTestCase):
         )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
-    def test_used(self):
+    def test_the_fixture_works_in_a_pytest_project(self):
         self.run_pytest(USED)
 
     def test_other_cluster(self):
@@ -136,5 +136,5 @@ class PluginTests(SynchronousTestCase):
             found = client.keys()
             self.assertEqual([each.key for each in found], ["real"])
 
-    def test_unused(self):
+    def test_the_plugin_imports_nothing_else_if_it_is_unused(self):
         self.run_pytest(UNUSED)

@@ -56,7 +56,7 @@ class NodeTests(TestCase):
         test_ports_stay_reserved.skip = "only Linux can reserve a port"
 
     @slow
-    def test_frozen_time(self) -> None:
+    def test_a_node_works_while_time_is_frozen(self) -> None:
         frozen = f"import freezegun; freezegun.freeze_time('2030-01-01').start(){BLOCKING}"
         done = subprocess.run(
             [sys.executable, "-c", frozen], capture_output=True, text=True, timeout=50

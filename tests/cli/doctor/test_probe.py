@@ -15,18 +15,18 @@ class OutcomeTests(SynchronousTestCase):
         (result,) = probe_all(Settings((address,), timeout), [address])
         return result.outcome
 
-    def test_refused(self):
+    def test_a_closed_port_is_reported_as_refused(self):
         with socket.socket() as bound:
             bound.bind(("127.0.0.1", 0))
             outcome = self.outcome(f"127.0.0.1:{bound.getsockname()[1]}")
         self.assertEqual(outcome, Outcome.REFUSED)
 
-    def test_silent(self):
+    def test_a_port_that_never_responds_is_reported_as_silent(self):
         with socket.create_server(("127.0.0.1", 0)) as port:
             outcome = self.outcome(f"127.0.0.1:{port.getsockname()[1]}", 0.1)
         self.assertEqual(outcome, Outcome.SILENT)
 
-    def test_other_protocol(self):
+    def test_another_protocol_is_reported_as_foreign(self):
         server = Server(lambda request: b"-ERR unknown command\r\n\r\n")
         self.addCleanup(server.close)
         self.assertEqual(self.outcome(server.address), Outcome.FOREIGN)

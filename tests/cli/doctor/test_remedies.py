@@ -28,7 +28,7 @@ def secure(result):
 
 
 class RemedyTests(SynchronousTestCase):
-    def test_tls(self):
+    def test_remedies_use_https_for_a_cluster_with_tls(self):
         (found,) = findings([secure(answer(1, *TWO_LEFT)), secure(silent(3))])
         self.assertIn(f"curl -vk https://{address(3)}/livez", found.next[0])
         new = ProbeResult(address(4), True, status={"id": 4, "ask": [address(1)]})

@@ -49,7 +49,7 @@ class ConnectionTests:
             revision = client.put("k", "v")
             self.assertEqual((next(watch).revision, client.address), (revision, good.address))
 
-    def test_nobody_there(self):
+    def test_calls_raise_unreachable_if_no_node_listens(self):
         self.relay.close()
         client = self.new_client(self.relay.address, wait_for_ready=False)
         for call in (lambda: client.put("k", "v"), client.status, client.lock("jobs").acquire):
@@ -63,7 +63,7 @@ class ConnectionTests:
         self.assertRaises(OutcomeUnknown, client.put, "k", "v")
         self.assertEqual(client.get("k"), "v")
 
-    def test_environment(self):
+    def test_endpoints_default_to_the_environment_variable(self):
         self.patch(os, "environ", {**os.environ, "URING_ENDPOINTS": f"http://{self.node},a:1"})
         with self.flavour.client() as client:
             self.assertEqual((client.address, client.get("k")), (self.node, None))

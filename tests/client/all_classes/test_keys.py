@@ -43,7 +43,7 @@ class KeyTests:
                 self.assertTrue(each.txn([compare("k", "value", "1")], [get_op("k")]))
                 self.assertFalse(each.txn([compare("k", "value", "2")], [get_op("k")]))
 
-    def test_other_names(self):
+    def test_store_look_and_remove_still_work(self):
         revision = self.client.store("k", b"\xff", absent=True)
         self.assertEqual(self.client.look("k").revision, revision)
         self.assertEqual(self.client.remove("k", revision=revision), b"\xff")
@@ -60,7 +60,7 @@ class KeyTests:
         self.assertEqual([item.key for item in client.page("a/", first.cursor).items], ["a/3"])
         self.assertEqual(self.keys("a/"), ["a/1", "a/2", "a/3"])
 
-    def test_leases(self):
+    def test_revoking_a_lease_deletes_its_keys(self):
         client = self.client
         lease = client.grant(30)
         client.put("here", "me", lease=lease)
@@ -78,7 +78,7 @@ class KeyTests:
         self.assertEqual(self.client.cas("k", "1", "2"), Swap(True))
         self.assertFalse(self.relay.loses_answer)
 
-    def test_cluster(self):
+    def test_status_and_backup_work(self):
         self.assertEqual(self.client.status()["role"], "Leader")
         file, sizes = io.BytesIO(), []
         self.client.backup(file, sizes.append)

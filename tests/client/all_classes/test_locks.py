@@ -19,7 +19,7 @@ class LockTests:
         self.wait_until(lambda: len(self.keys("jobs/")) == length)
         return acquiring
 
-    def test_held(self):
+    def test_a_lock_writes_only_while_it_is_held(self):
         with self.client.lock("jobs", value="me") as lock:
             item = self.client.get(lock.key, detail=True)
             self.assertEqual((item.value, item.created, item.lease), ("me", lock.token, lock.lease))
@@ -111,7 +111,7 @@ class LockTests:
             self.relay.loses_answer = True
         self.assertEqual(self.keys(), [])
 
-    def test_closed_client(self):
+    def test_closing_the_client_releases_its_locks(self):
         lock = self.client.lock("jobs")
         with self.assertRaises(LockLost), lock:
             self.client.close()
@@ -128,7 +128,7 @@ class LockTests:
         with self.client.lock("jobs", wait=0):
             pass
 
-    def test_election(self):
+    def test_observers_see_each_change_of_the_leader(self):
         election = self.client.election("boss")
         leaders = iter(election.observe())
         self.assertIsNone(next(leaders))

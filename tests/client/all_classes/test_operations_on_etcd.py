@@ -78,7 +78,7 @@ class WithOwnNode(BlockingTestCase):
 
 @for_all_classes(base=WithOwnNode)
 class OperationTests:
-    def test_same_outcomes(self):
+    def test_etcd_gives_the_same_outcomes_as_a_node(self):
         server = shared_etcd()
         on_etcd = outcomes(self.new_client(f"etcd://{server.endpoint}/{type(self).__name__}"))
         for direct, by_node in zip(on_etcd, outcomes(self.new_client()), strict=True):

@@ -114,7 +114,7 @@ class SeveralHoldersTests:
         self.keys()  # a round trip, in which a wrong holder would appear
         self.assertEqual([place for place, it in enumerate(locks) if it.is_held], list(places))
 
-    def test_limit(self):
+    def test_a_semaphore_admits_at_most_its_limit(self):
         locks = self.queue(*[{"limit": 2}] * 4)
         self.assert_holders(locks, 0, 1)
         self.assertRaises(LockTimeout, self.client.lock("jobs", limit=2, wait=0).acquire)
@@ -134,7 +134,7 @@ class SeveralHoldersTests:
         locks[2].release()
         self.assert_holders(locks, 3, 4)
 
-    def test_stricter_limit(self):
+    def test_the_strictest_limit_among_the_holders_applies(self):
         locks = self.queue({"limit": 2}, {"limit": 5}, {"limit": 5}, {"shared": True})
         self.assert_holders(locks, 0, 1)
         locks[0].release()
@@ -256,7 +256,7 @@ class SettingsTests:
 
 @for_all_classes()
 class GroupTests:
-    def test_members(self):
+    def test_members_are_listed_in_joining_order_until_they_leave(self):
         group = self.client.group("api")
         with group.join("b:1"), self.client.group("api/v2").join("other"):
             with group.join("a:1"):
@@ -264,7 +264,7 @@ class GroupTests:
             self.assertEqual(next(iter(group.observe())), ["b:1"])
         self.assertEqual(self.keys(), [])
 
-    def test_joins_again(self):
+    def test_a_member_rejoins_after_its_key_is_deleted(self):
         group = self.client.group("api")
         with group.join("a:1") as member:
             self.client.delete(member.key)

@@ -24,7 +24,7 @@ class OnEtcd(BlockingTestCase):
 @for_all_classes(base=OnEtcd)
 class BlockTests(blocks.Cases):
     stream, async_stream = blocks.GeneratorTests.stream, blocks.GeneratorTests.async_stream
-    test_closed_generator = blocks.GeneratorTests.test_closed
+    test_closed_generator = blocks.GeneratorTests.test_closing_a_generator_releases_its_locks
     test_nested = blocks.NestingTests.test_within_own_block
     test_producer = partitions.PartitionTests.test_producer
 

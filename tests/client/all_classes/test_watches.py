@@ -24,7 +24,7 @@ class WatchTests:
             self.assertIsNone(watch.read(0.01))
         self.assertIsNone(next(watch, None))
 
-    def test_snapshot(self):
+    def test_a_watch_can_start_with_a_snapshot(self):
         self.client.put("a/0", "x")
         with self.client.watch(prefix="a/", snapshot=True) as watch:
             first = next(watch)
@@ -51,7 +51,7 @@ class WatchTests:
                 self.client.put(key, "x")
             self.assertEqual([key_of(next(watch)) for _ in keys], keys)
 
-    def test_refused(self):
+    def test_a_rejected_watch_raises_the_error(self):
         self.patch(watching, "CHANNELS", ["nothing"])
         with self.client.watch("nothing") as watch:
             self.assertRaises(BadRequest, next, watch)

@@ -79,7 +79,7 @@ class GeneratorTests(Cases):
         async with block:
             yield
 
-    def test_closed(self):
+    def test_closing_a_generator_releases_its_locks(self):
         def blocking(client):
             stream = self.stream(block(client))
             next(stream)
@@ -111,7 +111,7 @@ class GeneratorTests(Cases):
             self.either(blocking, waiting)
             self.wait_until(lambda: not self.leased())
 
-    def test_client(self):
+    def test_closing_a_generator_closes_its_client(self):
         def stream(client):
             with client, client.lock("jobs", ttl=600):
                 client.group("jobs", ttl=600).join("me").start()
@@ -151,7 +151,7 @@ class NestingTests(Cases):
             expected = None if is_granted else SelfDeadlock
             self.assertEqual(self.either(blocking, waiting), (expected, True))
 
-    def test_context_manager(self):
+    def test_nesting_a_wrapped_lock_raises_self_deadlock(self):
         @contextmanager
         def manager(client):
             with client.lock("jobs"):
@@ -248,7 +248,7 @@ class LockedTests(Cases):
         self.assertEqual(found, ([("a/7/card", "me")], [("a/8/cash", "me")]))
         self.assertEqual(self.keys(), [])
 
-    def test_busy(self):
+    def test_the_function_is_not_called_while_the_lock_is_held(self):
         async def fail():
             self.fail("it runs without the lock")
 
@@ -266,7 +266,7 @@ class DecorationTests(SynchronousTestCase):
         self.client = uring.client.sync.Client("127.0.0.1:1")
         self.waiting = uring.client.asyncio.Client("127.0.0.1:1")
 
-    def test_signature(self):
+    def test_the_decorator_preserves_the_signature(self):
         def charge(customer, amount=1):
             """Charge."""
 
@@ -275,14 +275,14 @@ class DecorationTests(SynchronousTestCase):
         self.assertEqual((locked.__name__, locked.__doc__), ("charge", "Charge."))
         self.assertTrue(inspect.iscoroutinefunction(self.waiting.locked("a")(async_refusal)))
 
-    def test_wrong_name(self):
+    def test_invalid_names_and_options_are_rejected(self):
         for name in ("{other}", "{}", "{0}", "{lock", "{lock!x}", "{lock:{width}}", ""):
             with self.assertRaises(InvalidValue):
                 self.client.locked(name)(refusal)
         self.assertRaises(InvalidType, self.client.locked, refusal)
         self.assertRaises(InvalidValue, self.client.locked, "jobs", ttl=0)
 
-    def test_wrong_kind(self):
+    def test_generators_and_functions_of_the_wrong_kind_are_rejected(self):
         streams = GeneratorTests.stream, GeneratorTests.async_stream
         for function in (*streams, contextmanager(streams[0]), async_refusal, 7):
             self.assertRaises(InvalidType, self.client.locked("jobs"), function)

@@ -15,7 +15,7 @@ class OutageTests(MemoryClusterTestCase):
         self.pass_time(seconds)
         return self.failureResultOf(acquiring).value
 
-    def test_no_node(self):
+    def test_a_timeout_without_a_node_is_also_unavailable(self):
         self.cluster.leave()
         turns = [self.lock(wait=1, **each) for each in ({}, {"shared": True}, {"limit": 2})]
         for turn in (*turns, self.client.election("boss").campaign("me", wait=1)):
@@ -32,14 +32,14 @@ class OutageTests(MemoryClusterTestCase):
         self.cluster.hangs = True
         self.assertIsInstance(self.error_of(acquiring, 3.5), LockUnavailable)
 
-    def test_busy(self):
+    def test_a_timeout_on_a_held_lock_names_the_holder(self):
         self.held(value="other")
         for wait in (0, 1):
             error = self.error_of(self.start(self.lock(wait=wait).acquire()), 1.5)
             self.assertEqual((type(error), error.holders), (LockTimeout, ("other",)))
             self.assertEqual(exit_codes.code_of(error), exit_codes.CONFLICT)
 
-    def test_unanswered_request(self):
+    def test_an_unanswered_request_is_not_a_lock_timeout(self):
         for wait in (0, None):
             self.cluster.hangs = False
             self.done(self.held().release())

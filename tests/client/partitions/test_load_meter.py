@@ -21,7 +21,7 @@ def measured(rates, inherited=None):
 
 
 class MeterTests(SynchronousTestCase):
-    def test_variation(self):
+    def test_random_variation_is_smoothed(self):
         random = Random(1)
         loads = measured(random.uniform(80, 120) for _ in range(200))[20:]
         self.assertTrue(all(92 < each < 108 for each in loads))
@@ -41,7 +41,7 @@ class MeterTests(SynchronousTestCase):
         """The backlog after a move hardly counts."""
         self.assertEqual(measured([300], inherited=100), [140])
 
-    def test_blocked_loop(self):
+    def test_a_late_sample_is_averaged_over_the_elapsed_time(self):
         meter = LoadMeter(0.0)
         meter.add(600)
         meter.sample(60.0)
@@ -49,7 +49,7 @@ class MeterTests(SynchronousTestCase):
 
 
 class WorkerTests(PartitionsTestCase):
-    def test_arguments(self):
+    def test_invalid_loads_and_balance_modes_are_rejected(self):
         self.assertRaises(ValueError, self.jobs, balance="cpu")
         self.begin("a", balance="load")
         _, part = self.working[0]

@@ -298,7 +298,7 @@ class SlownessTests(LivenessTestCase):
         self.assertEqual((client._context.transport.moves, self.b.commands), (0, []))
         self.assertEqual(self.a.commands.count("Put") + self.a.commands.count("POST"), puts)
 
-    def test_commit(self):
+    def test_a_slow_commit_causes_no_failover(self):
         for subprotocol in ("uring.3", None):
             self.setUp()
             self.a.subprotocol = subprotocol

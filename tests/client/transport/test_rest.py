@@ -207,7 +207,7 @@ class RingTests(ClientTestCase):
 class MemberTests(ClientTestCase):
     """Members."""
 
-    def test_forced_removal(self) -> None:
+    def test_force_is_sent_as_a_query_parameter(self) -> None:
         for force, wanted in ((False, {}), (True, {b"force": [b"true"]})):
             self.result(self.client.remove_member(2, force))
             self.assertEqual((self.seen[-1][0], self.params), ("DELETE", wanted))

@@ -60,7 +60,7 @@ class StampTests(SynchronousTestCase):
         self.call(self.client.grant(10), DONE)
         self.assertEqual(self.sent[0][1], "2")
 
-    def test_expired(self):
+    def test_a_call_with_an_expired_stamp_is_retried_with_a_new_one(self):
         self.assertEqual(self.successResultOf(self.call(self.client.grant(10), EXPIRED, DONE)), 7)
         self.assertEqual([stamp for _, stamp in self.sent], ["1", "2"])
 
@@ -68,7 +68,7 @@ class StampTests(SynchronousTestCase):
         """The first attempt may have taken effect, and may be forgotten."""
         self.failureResultOf(self.call(self.client.grant(10), LOST, EXPIRED), OutcomeUnknown)
 
-    def test_earlier_release(self):
+    def test_no_stamp_is_sent_to_a_node_without_stamps(self):
         self.stamps = iter([(404, {"code": "not_found"})])
         self.successResultOf(self.call(self.client.grant(10), DONE))
         self.assertEqual(self.sent, [(None, None)])

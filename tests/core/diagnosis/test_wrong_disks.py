@@ -32,7 +32,7 @@ class WrongDiskTests(SynchronousTestCase):
         (found,) = findings([clone, answer(1), answer(2), answer(3)])
         self.assertEqual((found.kind, found.subject), (Kind.WRONG_DISK, f"node 3 ({address(4)})"))
 
-    def test_without_token(self):
+    def test_a_wrong_disk_is_found_without_a_token(self):
         checks = ("leader failed: none known", "faults failed: diverged: node 3 has stopped")
         result = ProbeResult(address(3), True, Outcome.UNAUTHORIZED, checks=checks)
         self.assertEqual(kinds(result), [Kind.WRONG_DISK, Kind.UNAUTHORIZED])

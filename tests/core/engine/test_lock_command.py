@@ -25,7 +25,7 @@ class LockContract:
         self.peer.send(command, name="jobs", **fields)
         return (await self.receive())["data"]
 
-    async def test_hand_over(self):
+    async def test_unlock_hands_the_lock_to_the_next_waiter(self):
         first = await self.ask("Lock", rid=1, lease=FIRST, ttl=60)
         second = await self.ask("Lock", rid=2, lease=SECOND, ttl=60)
         self.assertEqual((first["ahead"], second["ahead"]), (0, 1))

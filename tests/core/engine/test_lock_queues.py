@@ -102,7 +102,7 @@ class QueueContract:
         self.assertEqual(await read_queues(self.engine, [b"stuck"]), [])
         self.assertTrue(await self.is_alive(lease))
 
-    async def test_negative_lease(self):
+    async def test_a_lock_with_a_negative_lease_id_can_be_broken(self):
         await write(self.engine, Grant(600_000, 2**64 - 0xAB))
         await write(self.engine, Put(b"kjobs/-ab", b"etcd", 2**64 - 0xAB))
         self.assertEqual((await break_lock(self.engine, b"jobs")).holders[0].value, b"etcd")

@@ -136,8 +136,8 @@ class OrderTests(KeyspaceTestCase):
         self.batch(4, floor=3)
         self.assertEqual(self.value(b"ka"), b"4")
 
-    def test_given_up(self):
+    def test_a_batch_does_not_wait_for_an_abandoned_one(self):
         self.assertFalse(self.batch(2, floor=2).is_postponed)
 
-    def test_earlier_version(self):
+    def test_version_3_does_not_wait_for_a_missing_batch(self):
         self.assertFalse(self.batch(2, floor=1, version=3).is_postponed)

@@ -73,23 +73,23 @@ class TransactionTests(KeyspaceTestCase):
         result = self.one(Txn((), (DeleteRange(b"k0", b"k5"), Range(b"k5", b"l"))))
         self.assertEqual((len(result.results[0].previous), result.results[1].count), (5, 5))
 
-    def test_deleted_keys(self):
+    def test_deletions_share_one_key_limit(self):
         self.patch(txn, "DELETED_KEYS_MAX", 6)
         halves = DeleteRange(b"k0", b"k5"), DeleteRange(b"k5", b"l")
         self.assert_refused(Txn((), halves), "conflict")
 
-    def test_changes(self):
+    def test_nested_changes_share_one_limit(self):
         self.patch(txn, "TXN_CHANGES_MAX", 2)
         self.assert_refused(
             Txn((), (Put(A, b""), Txn((), (Put(B, b""), DeleteRange(C))))), "too_large"
         )
 
-    def test_names_count(self):
+    def test_key_names_count_as_deleted_bytes(self):
         self.patch(txn, "DELETED_BYTES_MAX", 3000)
         self.apply(Put(A + bytes(4000), b""))
         self.assert_refused(DeleteRange(A, B), "conflict")
 
-    def test_parts(self):
+    def test_too_many_nested_operations_are_rejected(self):
         group = Txn((), (Range(A),) * 128)
         self.assert_refused(Txn((), (Put(A, b""), *[group] * (TXN_PARTS_MAX // 128))), "too_large")
 
@@ -122,7 +122,7 @@ class EntryTests(KeyspaceTestCase):
             self.assertEqual((len(applied.results), applied.is_postponed), (2, True))
             self.assertEqual(self.query(Range(C)).items[0].version, 1)
 
-    def test_last_command(self):
+    def test_an_entry_is_not_postponed_after_its_last_command(self):
         self.assertFalse(self.apply(Put(A, b""), Put(B, b"")).is_postponed)
 
     def test_later_batches(self):
@@ -133,7 +133,7 @@ class EntryTests(KeyspaceTestCase):
             self.assertEqual((applied.results, applied.is_postponed), ([], True))
         self.assertEqual(len(self.apply_made_at(5, Put(C, b"first")).results), 1)
 
-    def test_version_1(self):
+    def test_version_1_applies_all_commands_of_an_entry(self):
         self.version = 1
         self.assertEqual(len(self.apply(Put(A, b""), Put(B, b""), Put(C, b"")).results), 3)
 
@@ -168,7 +168,7 @@ class LeaseTests(KeyspaceTestCase):
             (self.one(Grant(5000)).code, self.one(Grant(5000)).id), ("overloaded", 1123)
         )
 
-    def test_revoke_within(self):
+    def test_revoke_within_fails_if_a_key_is_outside_its_prefixes(self):
         self.assertEqual(self.one(RevokeWithin(1, (A, B))).code, "forbidden")
         self.assertEqual(self.names(Range(*ALL)), [A, B, C])
         self.assertFalse(self.one(RevokeWithin(1, (A, B, C))).alive)
@@ -213,7 +213,7 @@ class QueryTests(KeyspaceTestCase):
         super().setUp()
         self.apply(Put(A, b"1"), Put(B, b"1"), Put(A, b"2"), DeleteRange(B), Put(C, b"1"))
 
-    def test_transaction(self):
+    def test_a_read_only_transaction_can_read_old_revisions(self):
         old = Txn((), (Range(*ALL, revision=3),))
         result = self.query(Txn((Compare(A, "value", "=", b"1"),), (), (Range(A), old)))
         self.assertEqual((result.succeeded, result.revision), (False, 6))

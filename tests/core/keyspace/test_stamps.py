@@ -69,7 +69,7 @@ class WriteTests(StampTestCase):
 
 
 class LeaseTests(StampTestCase):
-    def test_grant(self):
+    def test_a_duplicate_grant_creates_one_lease(self):
         late = Stamped("call", Grant(5000), self.stamp)
         self.assertEqual(self.one(late), self.one(late))
         self.assertEqual(len(leases.list_all(self.state, 0, 10)), 1)
@@ -88,7 +88,7 @@ class LeaseTests(StampTestCase):
             self.assertFalse(self.one(late).alive)
             self.assertFalse(self.is_alive(late.id))
 
-    def test_forgotten_end(self):
+    def test_a_forgotten_grant_does_not_revive_its_lease(self):
         late = GrantUnused(5000, 7, self.stamp)
         self.apply(late, Revoke(7))
         self.other_calls(KEPT)

@@ -38,7 +38,7 @@ class BalancingTests(SynchronousTestCase):
         self.assertGreater(len(fleet.reports), 300)
         self.assertLess(max(Counter(map(int, fleet.reports)).values()), 20)
 
-    def test_weights(self):
+    def test_load_is_divided_by_weight(self):
         fleet = Fleet(64)
         fleet.rates = zipf(64, 0.6)
         for label, weight in (("a", 1), ("b", 1), ("c", 4)):
@@ -111,7 +111,7 @@ class BalancingTests(SynchronousTestCase):
         fleet.run(90)
         self.assertEqual(len(fleet.interruptions), interruptions)
 
-    def test_too_heavy(self):
+    def test_a_partition_that_is_too_heavy_is_reported(self):
         fleet = balanced(skew=2.0)
         self.assertEqual([each["partition"] for each in fleet.view()["too_heavy"]], [0])
         (finding,) = findings(fleet)

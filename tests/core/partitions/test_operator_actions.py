@@ -28,7 +28,7 @@ class ActionTestCase(SynchronousTestCase):
 
 
 class DrainTests(ActionTestCase):
-    def test_process(self):
+    def test_a_worker_shows_its_host_pid_and_start_time(self):
         worker = self.fleet.view()["workers"][0]
         self.assertEqual((worker["host"], worker["pid"]), (socket.gethostname(), os.getpid()))
         self.assertLessEqual(worker["started_at"], time.time() - time.process_time() / 2 + 2)
@@ -67,7 +67,7 @@ class DrainTests(ActionTestCase):
         self.fleet.run(1)
         self.assertEqual(self.fleet.sizes()["new"], 12)
 
-    def test_by_itself(self):
+    def test_a_worker_can_drain_and_undrain_itself(self):
         fleet, jobs = self.fleet, self.fleet.running["w1"].jobs
         fleet.keeper.stop()
         draining = Deferred.fromCoroutine(jobs.drain())
@@ -83,7 +83,7 @@ class DrainTests(ActionTestCase):
         fleet.run(0.5)
         self.assertEqual(set(fleet.sizes().values()), {4})
 
-    def test_no_worker(self):
+    def test_draining_an_unknown_worker_is_an_error(self):
         jobs = self.fleet.cluster.client().partitions("jobs")
         self.assertRaises(RuntimeError, self.fleet.done, jobs.drain())
         error = self.assertRaises(NotFound, self.act, operator_actions.drain, "w7")
@@ -104,7 +104,7 @@ class PauseTests(ActionTestCase):
         self.assertEqual((len(fleet.served()), findings(fleet)), (12, []))
         self.assertEqual(fleet.view()["moves"][0]["reason"], "resume")
 
-    def test_all(self):
+    def test_all_partitions_can_be_paused_and_resumed(self):
         self.act(operator_actions.pause, range(12))
         self.assertEqual(self.fleet.served(), set())
         self.act(operator_actions.resume, range(12), self.fleet.now)
@@ -119,14 +119,14 @@ class PauseTests(ActionTestCase):
         self.act(operator_actions.resume, [17], self.fleet.now)
         self.assertEqual(set(range(24)) - self.fleet.served(), {5})
 
-    def test_unknown(self):
+    def test_an_unknown_partition_is_rejected_and_nothing_is_paused(self):
         for part in (-1, 12):
             self.assertRaises(BadRequest, self.act, operator_actions.pause, [3, part])
         self.assertEqual(len(self.fleet.served()), 12)
 
 
 class WaitTests(ActionTestCase):
-    def test_end_wait(self):
+    def test_end_wait_reassigns_the_partitions_of_a_stopped_worker(self):
         self.fleet.stop("w1")
         self.fleet.run(1)
         self.assertEqual(len(self.fleet.served()), 8)

@@ -23,7 +23,7 @@ class BadPartitionTests(SynchronousTestCase):
         self.assertEqual(self.flushLoggedErrors(), [])
 
     @slow
-    def test_limits(self):
+    def test_a_crashing_partition_is_contained_within_the_limits(self):
         for seed, delay in enumerate((0.0, 2.0)):
             found = contain(delay, seed, later_seconds=70)
             self.assertFalse(found.wrong(), found)
@@ -40,7 +40,7 @@ class BadPartitionTests(SynchronousTestCase):
         fleet.run(130)
         self.assertEqual((len(fleet.served()), findings(fleet)), (16, []))
 
-    def test_resume(self):
+    def test_resume_retries_a_partition_that_was_set_aside(self):
         fleet = with_bad(5)
         fleet.run(25)
         fleet.bad.clear()
@@ -56,13 +56,13 @@ class BadPartitionTests(SynchronousTestCase):
         self.assertEqual((aside(fleet), len(fleet.served())), ([5], 15))
         self.assertLessEqual(len(fleet.crashes), 7)
 
-    def test_one_worker(self):
+    def test_a_single_worker_sets_a_crashing_partition_aside(self):
         fleet = with_bad(5, workers=1)
         fleet.run(40)
         self.assertEqual((aside(fleet), len(fleet.served())), ([5], 15))
 
     @slow
-    def test_several(self):
+    def test_several_crashing_partitions_are_all_set_aside(self):
         fleet = with_bad(2, 7, 13)
         fleet.run(120)
         self.assertEqual(aside(fleet), [2, 7, 13])

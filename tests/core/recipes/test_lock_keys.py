@@ -10,7 +10,7 @@ LEASES = (1, 0xAB, 2**52, 2**60 - 1, 2**63 - 1, -1, -0xAB, -(2**60) + 1, -(2**60
 
 
 class KeyTests(SynchronousTestCase):
-    def test_forms(self):
+    def test_lock_keys_end_with_the_lease_id_in_hex(self):
         self.assertEqual(locks.lock_key("jobs", 0xAB), "jobs/00000000000000ab")
         self.assertEqual(locks.lock_key(b"jobs", -1), b"jobs/ffffffffffffffff")
         self.assertEqual(locks.etcd_lock_key(b"jobs", -0xAB), b"jobs/-ab")

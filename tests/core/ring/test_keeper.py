@@ -101,7 +101,7 @@ class DoctorTests(RegistrationTestCase):
         self.assertEqual(finding.kind, Kind.IDLE)
         self.assertIn(reason, finding.evidence[0])
 
-    def test_working(self):
+    def test_a_healthy_worker_has_no_findings(self):
         self.begin("a", settle=2 * BEGIN_SECONDS)
         self.assertEqual(self.findings(), [])
 
@@ -120,7 +120,7 @@ class DoctorTests(RegistrationTestCase):
         self.pass_time(2 * BEGIN_SECONDS)
         self.assertEqual(self.findings(), [])
 
-    def test_failing(self):
+    def test_a_worker_whose_work_fails_is_reported(self):
         async def work(part):
             if part.number:
                 raise OSError("no database")
@@ -132,13 +132,13 @@ class DoctorTests(RegistrationTestCase):
         self.assertIdle("owns 1, and fails on them")
         self.flushLoggedErrors(OSError)
 
-    def test_imported_worker(self):
+    def test_an_imported_worker_key_is_reported(self):
         self.put("partitions/jobs/count", "4")
         self.put("partitions/jobs/workers/9", "{}", self.done(self.client.grant(TTL)))
         self.pass_time(1.0)
         self.assertIdle("owns 4, and has a key that it did not store itself")
 
-    def test_several_owners(self):
+    def test_a_partition_with_two_owners_is_reported(self):
         self.begin("a", count=1)
         self.keeper.stop()
         self.put("partitions/jobs/owners/9/0", json.dumps({"count": 1}))

@@ -39,7 +39,7 @@ class HubTests(HubTestCase):
     def shapes(self):
         return [(len(batch), batch[-1].has_more) for batch in self.batches]
 
-    def test_live(self):
+    def test_a_current_watch_gets_a_large_revision_in_parts(self):
         self.replica.subscribe(self.sink, accepts_parts=True)
         self.replica.do(ALL, cas("a", "x", "y"), put("f", "1"))
         self.assertEqual(self.batches, [])
@@ -49,7 +49,7 @@ class HubTests(HubTestCase):
         self.assertEqual(self.sink.changes, [*product([2], KEYS), (3, "f"), (4, "g")])
         self.assertEqual(self.sink.refused, [(2, "a")])
 
-    def test_behind(self):
+    def test_a_lagging_watch_gets_a_large_revision_in_parts(self):
         self.replica.do(ALL)
         self.replica.subscribe(self.sink, start=2, accepts_parts=True)
         self.replica.settle()
@@ -99,7 +99,7 @@ class OwnApiTests(own_api.WatchTestCase):
         for _ in range(10):
             self.clock.advance(0)
 
-    async def test_websocket(self):
+    async def test_websocket_messages_say_whether_more_of_the_revision_follows(self):
         socket = await self.websocket(None)
         await socket.ask({"Subscribe": {"rid": 1, "channel": "kv"}})
         self.change()

@@ -23,10 +23,10 @@ class CheckTests(SynchronousTestCase):
     def failing(self, *more):
         return [check for check in checks.ALL if list(check([*RIGHT, *more]))]
 
-    def test_right(self):
+    def test_a_correct_history_passes_all_checks(self):
         self.assertEqual(self.failing(), [])
 
-    def test_wrong(self):
+    def test_each_violation_fails_only_its_own_check(self):
         for check, line in (
             (checks.two_owners, ["lock", "a", "lock", 8, 2.9, 3.5]),
             (checks.two_owners, ["lock", "a", "lock", 6, 4.0, 5.0]),

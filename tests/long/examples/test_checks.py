@@ -23,7 +23,7 @@ class LedgerTests(SynchronousTestCase):
         self.assertEqual(problems_of_ledger(ledger.PATH, self.confirmed), [])
         self.assertEqual(len(problems_of_ledger(ledger.PATH, self.confirmed[1:])), 1)
 
-    def test_two_holders(self):
+    def test_two_simultaneous_holders_are_detected(self):
         def meanwhile(seconds):
             patch.restore()
             self.deposit(1)
@@ -33,6 +33,6 @@ class LedgerTests(SynchronousTestCase):
         found = problems_of_ledger(ledger.PATH, self.confirmed)
         self.assertEqual(found, ["two holders: a went from 1 to 1"])
 
-    def test_old_token(self):
+    def test_an_old_fencing_token_is_rejected(self):
         self.deposit(2)
         self.assertRaises(ledger.Outdated, self.deposit, 1)

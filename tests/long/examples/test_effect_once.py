@@ -65,12 +65,12 @@ class EffectTests(CommandTestCase):
                 job(self.client.timers("mail").local_run(name, due=due, token=1))
         self.assertEqual(effects(), 5)
 
-    def test_sqlite(self):
+    def test_the_sqlite_example_takes_effect_once(self):
         database = self.enterContext(closing(sqlite3.connect(self.folder / "shop.db")))
         database.executescript(TABLES)
         self.check_database(SQLITE, lambda: database.execute(COUNT).fetchall()[0][0])
 
-    def test_psycopg(self):
+    def test_the_psycopg_example_takes_effect_once(self):
         if find_spec("psycopg") is None:
             raise SkipTest("psycopg is not installed")
         server = self.enterContext(running_postgres())
@@ -81,5 +81,5 @@ class EffectTests(CommandTestCase):
         self.enterContext(patch.dict(os.environ, variables))
         self.check_database(PSYCOPG, lambda: int(shop.psql(COUNT)))
 
-    def test_uring(self):
+    def test_the_uring_example_takes_effect_once(self):
         self.run_program(URING, lambda: len(list(self.client.keys("reports/"))))

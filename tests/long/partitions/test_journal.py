@@ -53,7 +53,7 @@ class JournalTests(TestCase):
         self.assertEqual(store.late_jobs(accepted=True), 0)
         self.assertEqual(store.late_jobs(accepted=False), 1)
 
-    def test_percentile(self) -> None:
+    def test_percentile_returns_the_nearest_rank(self) -> None:
         values = [float(number) for number in range(1, 201)]
         self.assertEqual(percentile(values, 0.5), 100.0)
         self.assertEqual(percentile(values, 0.99), 198.0)

@@ -25,13 +25,13 @@ class ShopTests(SynchronousTestCase):
         )
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
-    def test_own_tests(self):
+    def test_the_shops_own_tests_pass(self):
         self.run_python("manage.py", "test", "shop")
 
-    def test_migrations(self):
+    def test_the_migrations_match_the_models(self):
         self.run_python("manage.py", "makemigrations", "--check", "--dry-run")
 
-    def test_start(self):
+    def test_the_started_shop_sends_a_reminder_and_a_receipt(self):
         port = free_ports(4)[0]
         command = python(SHOP / "start.py", "--port", port)
         shop = program(command, environment(self.directory), self.directory / "log")

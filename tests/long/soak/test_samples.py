@@ -24,7 +24,7 @@ class GrowthTests(SynchronousTestCase):
         """Growth by 6 % in the second half is found among teeth of 35 %."""
         self.assertGreater(share(lambda turns: 76 + turns * 0.012 + teeth(turns + 20)), GROWTH_MAX)
 
-    def test_whole_files(self):
+    def test_growth_of_less_than_one_file_is_tolerated(self):
         self.assertTrue(Growth(10, 10.9).is_tolerable(FILES))
         self.assertFalse(Growth(10, 11).is_tolerable(FILES))
         self.assertFalse(Growth(10, 10.9).is_tolerable(MEMORY))

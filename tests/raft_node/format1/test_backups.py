@@ -19,7 +19,7 @@ class BackupTests(ConversionTestCase):
         with self.backup.open("rb") as file:
             backups.unpack(BackupReader(file), self.target, 5, b"c" * 16, lambda size: None)
 
-    def test_format(self):
+    def test_the_reader_recognizes_format_1(self):
         for commit in (FORMAT_1, FORMAT_2):
             with unpack(commit, "backup", Path(self.mktemp())).open("rb") as file:
                 self.assertEqual(BackupReader(file).has_format_1, commit == FORMAT_1)
@@ -51,7 +51,7 @@ class BackupTests(ConversionTestCase):
         )
         self.assertEqual(records(self.target, 5), records(directory))
 
-    def test_damage(self):
+    def test_a_damaged_backup_is_rejected_and_leaves_no_files(self):
         whole = self.backup.read_bytes()
         for offset in range(300, len(whole), len(whole) // 12):
             changed = whole[:offset] + bytes([whole[offset] ^ 0x81]) + whole[offset + 1 :]

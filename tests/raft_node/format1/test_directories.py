@@ -154,7 +154,7 @@ class RefusalTests(ConversionTestCase):
             self.assertNotIn("\n", str(error))
             self.assertEqual(files(path), before)
 
-    def test_several_members(self):
+    def test_a_member_of_a_larger_cluster_is_told_to_recover(self):
         for node_id in (1, 2, 3):
             path = self.unpack(f"member-{node_id}")
             command = f"uring recover --id {node_id} --data-dir {path}"
@@ -168,15 +168,15 @@ class RefusalTests(ConversionTestCase):
             db.put(entry_key(index), seal(2, index, EntryKind.CONF_CHANGE_V2, add_learner).record)
         self.assertRefused(path, "has other members")
 
-    def test_other_node(self):
+    def test_the_directory_of_another_node_is_rejected(self):
         self.assertRefused(self.unpack("stopped"), "belongs to node 1, not 2", node_id=2)
 
-    def test_running_node(self):
+    def test_the_directory_of_a_running_node_is_rejected(self):
         path = self.unpack("stopped")
         with lock_directory(path):
             self.assertRefused(path, "in use by another process")
 
-    def test_unknown_command(self):
+    def test_an_unknown_command_stops_the_conversion(self):
         path = self.unpack("killed")
         index = self.end_of_log(path)[0] + 1
         batch = b"\x95\x01\x01\x01\x00\x91\x91\xa1?"
@@ -184,14 +184,14 @@ class RefusalTests(ConversionTestCase):
             db.put(entry_key(index), seal(2, index, EntryKind.NORMAL, batch).record)
         self.assertRefused(path, f"entry {index} cannot be converted", "stop it with SIGTERM")
 
-    def test_missing_entry(self):
+    def test_a_missing_entry_stops_the_conversion(self):
         path = self.unpack("killed")
         index = self.end_of_log(path)[0] - 1
         with self.database(path / "log") as db:
             db.delete(entry_key(index))
         self.assertRefused(path, f"entry {index} is missing", "restore a backup")
 
-    def test_missing_database(self):
+    def test_a_missing_database_stops_the_conversion(self):
         for name in ("log", "state"):
             path = self.unpack("stopped")
             shutil.rmtree(path / name)
@@ -214,7 +214,7 @@ class RefusalTests(ConversionTestCase):
             file.write_bytes(data)
             self.assertRefused(path, "is damaged")
 
-    def test_both_formats(self):
+    def test_a_directory_with_both_formats_is_rejected(self):
         path = self.unpack("stopped")
         (path / "journal").touch()
         self.assertRefused(path, "and of the current format")
@@ -224,7 +224,7 @@ class RefusalTests(ConversionTestCase):
         unpack(FORMAT_1, "killed", path / "format-1")
         self.assertRefused(path, "move format-1")
 
-    def test_full_disk(self):
+    def test_a_full_disk_stops_the_conversion(self):
         full = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         with patch.object(state, "create_file", side_effect=full):
             self.assertRefused(self.unpack("killed"), "make room and start again")
@@ -286,11 +286,11 @@ class InterruptionTests(ConversionTestCase):
             self.assertEqual(records(copy), expected)
 
     @slow
-    def test_some_steps(self):
+    def test_the_conversion_survives_an_interruption_at_every_eighth_step(self):
         self.check_every_step(8)
 
     @slow
-    def test_every_step(self):
+    def test_the_conversion_survives_an_interruption_at_every_step(self):
         self.check_every_step(1)
 
     @slow

@@ -62,7 +62,7 @@ class DivergenceTests(SynchronousTestCase):
         self.assertEqual((following.log(), following.raw.commit), before)
         self.assertEqual(leading.raw.status().progress[1].match, 0)
 
-    def test_other_term(self):
+    def test_a_committed_entry_of_another_term_is_detected(self):
         for proposals in ([], [b"x"] * 2, [b"x"] * 9):
             self.assertNoticed(leader(3, "1a", *proposals), member(1, 2, "1a 2 2b 2c", 4))
 

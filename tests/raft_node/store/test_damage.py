@@ -168,7 +168,7 @@ class LastRecordTests(DirectoryTestCase):
             log = self.open(path).log
         return log.last_index(), [formatEvent(each) for each in events]
 
-    def test_complete(self):
+    def test_a_complete_last_record_is_kept(self):
         self.assertEqual(self.opened(self.crash()), (2, []))
 
     def test_damaged(self):

@@ -60,12 +60,12 @@ class PermissionTests(DirectoryTestCase):
     def modes(self) -> list[int]:
         return [(self.data / name).stat().st_mode & 0o777 for name in (".", "db", "journal")]
 
-    def test_new(self) -> None:
+    def test_a_new_directory_is_private(self) -> None:
         self.open(self.data)
         self.assertEqual(self.modes(), [0o700, 0o700, 0o600])
         self.assertFalse(is_exposed(self.data))
 
-    def test_empty_volume(self) -> None:
+    def test_an_empty_volume_is_made_private(self) -> None:
         (self.data / "lost+found").mkdir(parents=True)
         self.open(self.data)
         self.assertEqual(self.modes(), [0o700, 0o700, 0o600])

@@ -16,7 +16,7 @@ def fits(title, message):
 
 
 class DescriptionTests(SiteTestCase):
-    def test_commands(self):
+    def test_the_schema_of_a_command_requires_its_fields(self):
         self.assertTrue(fits("KV.Put", {"Put": {"rid": 1, "key": "a", "store": "b"}}))
         self.assertFalse(fits("KV.Put", {"Put": {"rid": 1, "key": "a"}}))
 

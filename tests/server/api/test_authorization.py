@@ -45,6 +45,6 @@ class SeveralCommandsTests(SynchronousTestCase):
         self.guard.submit(Unlock(rid=1, name="jobs/a", lease=7, token=2).commands(), list)
         self.assertIsInstance(self.engine.submit.call_args.args[0], Retryable)
 
-    def test_one_forbidden(self):
+    def test_a_forbidden_command_does_not_fail_the_others(self):
         self.guard.submit([put("other", "1"), put("jobs/a", "1")], self.results.extend)
         self.assertEqual([isinstance(each, Forbidden) for each in self.results], [True, False])

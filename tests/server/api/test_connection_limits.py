@@ -31,7 +31,7 @@ class LimitTests(SiteTestCase):
         client.write(b"GET %b HTTP/1.1\r\nHost: localhost\r\n\r\n" % path)
         return client, parse(await client.until(complete))
 
-    async def test_refusal(self):
+    async def test_excess_connections_get_503_and_one_log_line(self):
         with capturedLogs() as events:
             for path in (b"/kv/k", b"/uring", b"/status"):
                 client, response = await self.ask(path)

@@ -20,7 +20,7 @@ class LateCopyTests(SessionTestCase):
     def nodes(self):
         return [each["id"] for each in self.send("GetNodes")["data"]]
 
-    def test_change(self):
+    def test_a_late_duplicate_does_not_undo_a_later_change(self):
         self.send("AddNode", node="a", **self.call)
         self.send("RemoveNode", node="a")
         self.assertEqual(self.send("AddNode", node="a", **self.call)["code"], 200)
@@ -33,7 +33,7 @@ class LateCopyTests(SessionTestCase):
         self.send("AddNode", node="a", **self.call)
         self.assertEqual(self.nodes(), [])
 
-    def test_refused_call(self):
+    def test_a_failed_call_stays_failed_when_it_is_retried(self):
         self.assertEqual(self.send("RemoveNode", node="a", **self.call)["code"], 404)
         self.send("AddNode", node="a")
         self.assertEqual(self.send("RemoveNode", node="a", **self.call)["code"], 409)
@@ -76,7 +76,7 @@ class LateCopyTests(SessionTestCase):
         retry = run_once(self.engine, ring.AddNode("a"), Call("call", self.call["stamp"]))
         self.assertEqual(self.successResultOf(retry)[0], 200)
 
-    def test_forgotten_call(self):
+    def test_a_forgotten_call_is_rejected(self):
         self.patch(idempotency, "ONCE_KEPT_MAX", 1)
         self.send("AddNode", node="a", **self.call)
         self.send("RemoveNode", node="a", idempotency_key="other", stamp=self.send("Stamp")["data"])
@@ -90,7 +90,7 @@ class LateCopyTests(SessionTestCase):
         self.assertEqual(self.send("Join", **member, **self.call)["code"], 409)
         self.assertEqual(self.send("Renew", lease=lease)["code"], 200)
 
-    def test_bare_lock(self):
+    def test_a_late_duplicate_does_not_reacquire_a_released_lock(self):
         self.select("KV")
         lock = {"name": "jobs", "lease": 2**52}
         token = self.send("Lock", ttl=60, **lock)["data"]["token"]

@@ -24,7 +24,7 @@ class LockTests(PeerTestCase):
         self.engine.clock.advance(seconds)
         self.engine.hub.sweep()
 
-    def test_free_lock(self):
+    def test_a_free_lock_is_acquired_immediately(self):
         peer, data = self.lock(2**52, ttl=5, value="me")
         self.assertEqual(data, {"token": 2, "revision": 2, "ahead": 0})
         _, item = self.ask("Look", key="jobs/0010000000000000")
@@ -118,7 +118,7 @@ class LockTests(PeerTestCase):
             self.assertEqual(reply, (200, {"held": not is_deleted}))
             self.assertEqual(self.ask("Lease", lease=lease), (404, None))
 
-    def test_existing_lease(self):
+    def test_a_lock_without_a_ttl_needs_an_existing_lease(self):
         self.assertEqual(self.ask("Lock", name="jobs", lease=1), (404, None))
         self.ask("Grant", ttl=5)
         self.assertEqual(self.lock(1, value="v")[1]["ahead"], 0)
@@ -133,7 +133,7 @@ class LockTests(PeerTestCase):
         self.ask("Put", key="jobs/12", store="", lease=7)
         self.assertEqual(self.lock(2)[1]["ahead"], len(turns))
 
-    def test_long_queue(self):
+    def test_a_waiter_in_a_long_queue_acquires_only_at_its_front(self):
         self.patch(lock_queue_cache, "FIRST_PAGE_KEYS", 2)
         self.patch(lock_queue_cache, "PAGE_KEYS", 2)
         for lease in range(1, 7):
@@ -169,7 +169,7 @@ class LockTests(PeerTestCase):
         self.assertEqual(self.ask("Lock", name="jobs", lease=1, ttl=5), (409, "conflict"))
         self.assertIn("revoke some", self.peer.error["detail"])
 
-    def test_invalid(self):
+    def test_invalid_arguments_write_nothing(self):
         for wrong in ({"name": "a/"}, {"name": "a" * 4090}, {"lease": 0}, {"token": 2}):
             reply = self.ask("Lock", **{"name": "jobs", "lease": 1, "ttl": 5, **wrong})
             self.assertEqual(reply, (400, "bad_request"))

@@ -68,7 +68,7 @@ class WriteTests(PeerTestCase):
         self.assertEqual(self.ask("Cas", key="k", check=BINARY, store="v"), (201, "set"))
         self.assertEqual(self.ask("Put", key="k", store="", lease=99), (409, "conflict"))
 
-    def test_conditions(self):
+    def test_writes_apply_only_if_their_condition_holds(self):
         failed = (412, "precondition_failed")
         self.assertEqual(self.ask("Put", key="k", store="a", if_revision="*"), failed)
         self.assertEqual(self.ask("Put", key="k", store="a", if_revision=0), (201, None))
@@ -95,7 +95,7 @@ class WriteTests(PeerTestCase):
         reply = self.ask("Put", key="k", store="other", idempotency_key="Put")
         self.assertEqual(reply, (422, "idempotency_key_reused"))
 
-    def test_invalid_options(self):
+    def test_invalid_options_are_rejected(self):
         for wrong in ({"idempotency_key": ""}, {"if_revision": "2"}, {"returns": "new"}):
             self.assertEqual(self.ask("Put", key="k", store="", **wrong), (400, "bad_request"))
 
@@ -125,7 +125,7 @@ class WatchTests(PeerTestCase):
         found = [each["Msg"] for each in self.peer.take()[1:]]
         self.assertEqual([(m["rid"], m.get("more")) for m in found], [(7, True), (7, None)])
 
-    def test_limits(self):
+    def test_duplicate_and_excess_watches_are_rejected(self):
         peer = Peer(self.engine, streams=2)
         peer.send("Watch", rid=7, channel="kv")
         self.assertEqual(peer.ask("Watch", rid=7, channel="kv"), (400, "bad_request"))

@@ -31,7 +31,7 @@ class TransferTests(SiteTestCase):
         found = await self.ask("GetVnode", vnode=vnode)
         return found["state"], found["owner"]
 
-    async def test_finish(self):
+    async def test_finishing_a_transfer_moves_the_vnode(self):
         await self.start()
         transfer = await self.begin(4)
         self.assertEqual(await self.begin(4), transfer)
@@ -52,7 +52,7 @@ class TransferTests(SiteTestCase):
         await self.ask("FinishHandoff", 409, **transfer)
         self.assertEqual(await self.state(4), ("transferring", "n1"))
 
-    async def test_receiver_restarts(self):
+    async def test_a_transfer_cannot_finish_after_the_receiver_restarts(self):
         await self.start()
         transfer = await self.begin(4)
         await self.join("n2")
@@ -70,13 +70,13 @@ class TransferTests(SiteTestCase):
         await self.ask("CancelHandoff", **transfer)
         self.assertEqual(await self.state(4), ("owned", "n1"))
 
-    async def test_owner_restarts(self):
+    async def test_a_transfer_is_cancelled_when_the_owner_restarts(self):
         await self.start()
         await self.begin(4)
         await self.join("n1")
         self.assertEqual(await self.state(4), ("pending", "n1"))
 
-    async def test_limits(self):
+    async def test_concurrent_transfers_are_limited(self):
         await self.start()
         self.assertEqual((await self.ask("GetHandoffs"))["limits"], {"per_node": 4, "in_all": 64})
         transfer = await self.begin(4)

@@ -117,7 +117,7 @@ class WaitTests(ThreadsTestCase):
             connection.close()
             self.assert_times_out()
 
-    def test_transaction_survives(self):
+    def test_the_transaction_is_usable_after_a_lock_timeout(self):
         with transaction.atomic():
             self.assert_times_out()
             write("second")

@@ -33,7 +33,7 @@ class MixinTests(UringMixin, TestCase):
         self.apply_timer_changes()
         self.assertIsNotNone(reminders.get("of the class"))
 
-    def test_fresh_node(self):
+    def test_each_test_gets_a_fresh_node(self):
         self.assert_fresh(1)
 
     def test_another_fresh_node(self):

@@ -10,7 +10,9 @@ from uring.integrations.django.testing import run_job
 
 
 @pytest.mark.parametrize("delay", [100, 200])
-def test_view(db, client, uring_node, django_capture_on_commit_callbacks, delay):
+def test_a_view_sets_a_timer_whose_job_can_be_run(
+    db, client, uring_node, django_capture_on_commit_callbacks, delay
+):
     assert reminders.list() == []
     uring.put("config/delay", str(delay))
     assert flags["delay"] == delay
@@ -20,6 +22,6 @@ def test_view(db, client, uring_node, django_capture_on_commit_callbacks, delay)
     assert effects() == ["order/1 ordered"]
 
 
-def test_without_node():
+def test_using_uring_without_the_fixture_is_an_error():
     with pytest.raises(ImproperlyConfigured, match="uring_node"):
         uring.put("a", "")

@@ -27,5 +27,5 @@ class HeaderDecoderTests(SynchronousTestCase):
         with patch.object(Decoder, "decode", side_effect=AssertionError):
             self.assertEqual(HeaderDecoder().decode(block), {b":path": b"/first"})
 
-    def test_damaged_block(self):
+    def test_a_damaged_block_raises_a_protocol_error(self):
         self.assertRaises(Http2Error, HeaderDecoder().decode, b"\xff")

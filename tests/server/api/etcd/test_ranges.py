@@ -48,19 +48,19 @@ class PagesTests(SynchronousTestCase):
     def do(self, work):
         return self.successResultOf(Deferred.fromCoroutine(work))
 
-    def test_one_revision(self):
+    def test_all_pages_are_read_at_one_revision(self):
         large = self.do(ranges.read_range(self.engine, ALL))
         self.do(write(self.engine, put("k39", "new"), put("k40", "new")))
         found = self.do(large.read(lambda: True))
         self.assertEqual((found.header.revision, found.count, found.more), (41, 40, False))
         self.assertEqual([each.value for each in found.kvs], [b"old"] * 40)
 
-    def test_limit(self):
+    def test_the_limit_applies_across_pages(self):
         large = self.do(ranges.read_range(self.engine, m.RangeRequest(b"k", b"l", 33)))
         found = self.do(large.read(lambda: True))
         self.assertEqual((len([*found.kvs]), found.count, found.more), (33, 40, True))
 
-    def test_compacted_meanwhile(self):
+    def test_a_read_restarts_after_a_compaction(self):
         large = self.do(ranges.read_range(self.engine, ALL))
         self.do(write(self.engine, put("k40", "new"), Compact(42)))
         found = self.do(large.read(lambda: True))
@@ -92,7 +92,7 @@ class LargeRangeTests(EtcdTestCase):
             (found,) = client.messages(stream, m.RangeResponse)
             self.assertEqual((len(found.kvs), found.count, found.more), (10, 10, False))
 
-    async def test_json(self):
+    async def test_an_oversized_json_response_is_rejected(self):
         await self.fill()
         request = {"key": b64("k"), "range_end": b64("l")}
         self.assertEqual(len((await self.ask("kv/range", request))["kvs"]), 10)

@@ -19,12 +19,12 @@ PUT = m.PutRequest(b"a", b"1")
 
 
 class Http2Tests(EtcdTestCase):
-    async def test_other_content(self):
+    async def test_another_content_type_gets_status_415(self):
         client = await self.grpc()
         await client.ended(client.open("v3/kv/put", **{"content-type": "application/json"}))
         self.assertEqual(Decoder().decode(client.of(Kind.HEADERS)[0])[0], (":status", "415"))
 
-    async def test_smaller_table(self):
+    async def test_a_smaller_header_table_is_respected(self):
         client = await self.grpc()
         client.write(frame(Kind.SETTINGS, 0, 0, SETTING.pack(1, 0)))
         await client.call("KV/Put", PUT, m.PutResponse)
@@ -32,14 +32,14 @@ class Http2Tests(EtcdTestCase):
         decoder.max_allowed_table_size = 0
         self.assertEqual(decoder.decode(client.of(Kind.HEADERS)[0])[0], (":status", "200"))
 
-    async def test_empty_continuation(self):
+    async def test_an_empty_continuation_frame_is_accepted(self):
         client = await self.grpc()
         client.write(frame(Kind.HEADERS, 0, 1, client.headers("KV/Put")))
         client.write(frame(Kind.CONTINUATION, 0, 1) + frame(Kind.CONTINUATION, END_HEADERS, 1))
         client.send(1, PUT, END_STREAM)
         self.assertEqual(await client.ended(1), (0, ""))
 
-    async def test_compression(self):
+    async def test_only_valid_gzip_messages_are_accepted(self):
         client, packed = await self.grpc(), gzip.compress(encode(PUT))
         for encoding, data, code in (
             ("gzip", packed, 0),
@@ -54,11 +54,11 @@ class Http2Tests(EtcdTestCase):
 
 
 class JsonTests(EtcdTestCase):
-    async def test_paths(self):
+    async def test_the_beta_and_hash_paths_are_served(self):
         for path in ("/v3beta/lease/leases", "/v3/maintenance/hashkv", "/v3/maintenance/hash"):
             self.assertEqual((await self.request("POST", path, {})).code, 200, path)
 
-    async def test_several_requests(self):
+    async def test_a_body_can_contain_several_requests(self):
         await self.ask("lease/grant", {"ID": -7, "TTL": 9})
         body = b'{"ID":-7,"x":"}\\"{"}\n {"ID":8}'
         lines = (await self.request("POST", "/v3/lease/keepalive", body)).body.splitlines()
@@ -79,7 +79,7 @@ class JsonTests(EtcdTestCase):
         self.engine.hub.end(NoLeader())
         await client.until(lambda received: b"etcdserver: no leader" in received)
 
-    async def test_negative_lease(self):
+    async def test_negative_lease_ids_work(self):
         await self.ask("lease/grant", {"ID": -1, "TTL": 9})
         await self.ask("kv/put", {"key": b64("a"), "lease": -1})
         compare = {"key": b64("a"), "target": "LEASE", "lease": -1}
@@ -106,7 +106,7 @@ class HealthTests(EtcdTestCase):
         await update(self.engine, tokens.QUERY, lambda found: tokens.add(found, token))
         self.engine.error = NoLeader("no leader")
 
-    async def test_probes(self):
+    async def test_http_probes_respond_as_in_etcd(self):
         for path, code, end in (
             ("/livez", 200, b"ok\n"),
             ("/livez/serializable_read?verbose", 200, b"[+]serializable_read ok\nok\n"),
@@ -119,7 +119,7 @@ class HealthTests(EtcdTestCase):
             response = await self.request("GET", path)
             self.assertEqual((response.code, response.body[-len(end) :]), (code, end), path)
 
-    async def test_grpc(self):
+    async def test_grpc_health_reports_whether_the_node_is_serving(self):
         client, shape = await self.grpc(), m.HealthCheckResponse
         check, watch = ({":path": f"/grpc.health.v1.Health/{name}"} for name in ("Check", "Watch"))
         found = await client.call("", m.HealthCheckRequest(), shape, **check)
