@@ -63,9 +63,7 @@ class State:
         return (name for name, _ in self.iterate(prefix, start, stop))
 
     def close(self) -> None:
-        """Do nothing.  Callers also use this interface for a node's state views, which need
-        closing.
-        """
+        """Do nothing.  Callers treat this object like a node's state view, which they close."""
 
 
 @define(eq=False)
@@ -167,8 +165,7 @@ class Permit:
     access: Access
     revision: int
     check: Check | None
-    """Rechecks the requests' permissions.  None for the engine's own requests, which need
-    no token."""
+    """Rechecks the requests' permissions.  None for internal requests, which need no token."""
     requests: Sequence[Any]
 
     def renew(self) -> int:

@@ -251,9 +251,7 @@ class EtcdEngine(WithoutMembers):
     def _run(
         self, work: Callable[[], Coroutine[Any, Any, Sequence[Any]]], count: int, done: Done
     ) -> None:
-        """Run ``work`` and pass its ``count`` results to ``done``, unless too many are in
-        flight.
-        """
+        """Run ``work``, and pass its ``count`` results to ``done``.  Refuse it if overloaded."""
         if self._under_way >= REQUESTS_MAX:
             problem = Overloaded("too many requests are waiting for etcd; try again later")
             done([problem] * count)
@@ -300,9 +298,7 @@ class EtcdEngine(WithoutMembers):
     async def _apply_batch(
         self, batch: Sequence[Command], permit: Permit, earlier: Sequence[Any]
     ) -> Sequence[Any]:
-        """Apply ``batch``, and return its results.  ``earlier`` has the preceding commands'
-        results.
-        """
+        """Return the results of applying ``batch``.  ``earlier`` has the preceding results."""
         if earlier and isinstance(earlier[-1], Unavailable):
             # Etcd is unavailable.  Fail the remaining commands now, rather than let each one time
             # out.

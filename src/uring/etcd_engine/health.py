@@ -66,9 +66,7 @@ class Health:
 
     @property
     def crashes_on_cancel(self) -> bool:
-        """Whether the current member may run etcd 3.5.0 to 3.5.4, which crash on a
-        cancelled read.
-        """
+        """Whether the current member may be etcd 3.5.0-3.5.4, which a cancelled read can crash."""
         version = self.members[self._channel.endpoint].version
         return version is None or _CRASHES_ON_CANCEL.match(version) is not None
 

@@ -54,9 +54,7 @@ class Leadership:
         self._running.addErrback(_cancelled)
 
     async def stop(self) -> None:
-        """Stop campaigning and revoke the lease, so that another process can take over
-        immediately.
-        """
+        """Revoke the leader's lease, so that another process can take over immediately."""
         if self._running is not None:
             self._running.cancel()
         self._valid_until = float("-inf")

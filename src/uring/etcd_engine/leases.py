@@ -43,8 +43,7 @@ class Leases:
     _cluster: Cluster
     _reads: Reads
     _known: dict[int, int] = field(factory=dict, init=False)
-    """A cache of TTLs in milliseconds, for leases that are known not to belong to another
-    program."""
+    """Cached TTLs, in milliseconds, of leases known not to belong to another program."""
 
     async def grant(self, command: Grant) -> Lease:
         # Choose the ID here, because etcd generates 63-bit IDs, which JavaScript clients would

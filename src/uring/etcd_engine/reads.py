@@ -1,5 +1,6 @@
-"""Reads keys from etcd.  A result is returned only if the access tokens at its revision
-allow it.
+"""Reads keys from etcd.
+
+A result is returned only if the access tokens at its revision allow the read.
 """
 
 from __future__ import annotations
@@ -111,9 +112,7 @@ class Reads:
         return TxnResult(found.revision, True, ()) if created == compare.operand else None
 
     async def _check(self, permit: Permit | None, revision: int) -> None:
-        """Raise UringError if the access tokens, as of ``revision`` or later, forbid the
-        requests.
-        """
+        """Raise UringError if the access tokens at ``revision`` or later forbid the requests."""
         if permit is None or permit.check is None:
             return
         cluster = self._cluster

@@ -47,15 +47,14 @@ _PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
 
 
 class _Compacted(Exception):
-    """etcd has compacted changes that the watch needs.  The argument is the first intact
-    revision.
+    """etcd has compacted changes that the watch needs.
+
+    The argument is the first revision whose changes are complete.
     """
 
 
 class _Behind(Exception):
-    """The watch's start revision turned out to be in the past, so restart it one revision
-    earlier.
-    """
+    """The start revision is already in the past, so the watch must restart one earlier."""
 
 
 @define(eq=False)

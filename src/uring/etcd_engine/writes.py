@@ -52,9 +52,7 @@ T = TypeVar("T")
 
 
 class Repeated(Exception):
-    """Some writes in a batch may already have been applied, so each must be retried
-    individually.
-    """
+    """Some of a batch's writes may already be applied, so each must be retried individually."""
 
 
 @define(eq=False)

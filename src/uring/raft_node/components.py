@@ -110,9 +110,7 @@ class Components:
         self.proposer = Proposer(context, self.proposals, self.serving, self.outgoing)
 
     def _open_view(self) -> StateView | None:
-        """Return a view of the state, or None during a snapshot install or after a store
-        failure.
-        """
+        """Return a state view, or None during a snapshot install or after a store failure."""
         if self.context.installing or self.context.directory.failed:
             return None
         return self.context.directory.state.view()
@@ -131,9 +129,7 @@ class Components:
         self._load_tokens()
 
     def _end_requests(self, problem: Unavailable) -> None:
-        """Fail the clients' watches and pending requests, because this node has left the
-        cluster.
-        """
+        """Fail all watches and pending requests, because this node has left the cluster."""
         self.hub.end(problem, local=True)
         self.reads.fail(problem)
         self.renewals.propose_all()
@@ -175,9 +171,7 @@ class Components:
         self.compaction.start_if_needed(outcomes.is_heavy)
 
     def on_state_replaced(self) -> None:
-        """Update the components after a snapshot has replaced the state, before the log
-        is written.
-        """
+        """Update the components once a snapshot has replaced the state, but not yet the log."""
         context = self.context
         state = self.context.directory.state
         self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))

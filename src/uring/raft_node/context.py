@@ -41,8 +41,7 @@ class Context:
     fail_stop: Callable[[str], None]
     chance: Callable[[], float] = random.random
     facts: Callable[[], dict[str, float]] = dict
-    """Returns the process's ``uptime``, ``disk_free``, ``disk_total`` and ``wall_time``
-    as a dict."""
+    """Returns a dict with ``uptime``, ``disk_free``, ``disk_total`` and ``wall_time``."""
     measures: Measures = field(factory=Measures)
     access: Access = field(factory=Access)
     state_machine: StateMachine = field(factory=StateMachine)
@@ -82,9 +81,7 @@ class Context:
         return {node_id: each for node_id, each in self.hellos.items() if node_id in connected}
 
     def send(self, to: int, messages: Sequence[PeerMessage]) -> None:
-        """Send ``messages`` to a peer.  If that fails, tell the Raft core that it is
-        unreachable.
-        """
+        """Send ``messages`` to a peer, or tell the Raft core that the peer is unreachable."""
         if not self.mesh.send(to, messages):
             self.raft.report_unreachable(to)
 

@@ -190,9 +190,7 @@ class NodeEngine:
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """See Engine.  If the local state may be too old, even a stale read is made
-        linearizable.
-        """
+        """See Engine.  If the local state may be too old, stale reads are made linearizable."""
         context = self.context
         if not context.runner.is_running:
             done([self._stopped()] * len(queries))

@@ -37,9 +37,7 @@ class Node(Components):
         warnings: Callable[[float], dict[str, Any]] = lambda last: {"since": last, "warnings": []},
         probe: DiskProbe | None = None,
     ) -> None:
-        """``warnings`` implements ``Engine.warnings``, and ``probe`` serves
-        ``Engine.probe_disk``.
-        """
+        """``warnings`` and ``probe`` back ``Engine.warnings`` and ``Engine.probe_disk``."""
         super().__init__(context)
         self._last_tick = 0.0
         self._is_replaying = False

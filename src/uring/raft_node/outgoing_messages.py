@@ -48,8 +48,7 @@ class _Held(Struct, frozen=True, gc=False):
 @define(eq=False)
 class _Follower:
     has_clients: bool = False
-    """Whether the follower has watches or forwards commands.  If so, entries reach it without
-    delay."""
+    """Whether the follower has watches or forwards commands, and so needs entries promptly."""
     has_forwarded: bool = False
     """Whether the follower has forwarded commands since its last health report."""
     awaited: int = 0
@@ -104,9 +103,7 @@ class OutgoingMessages:
     # -- sending -----------------------------------------------------------------------------------
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send ``messages`` as one frame for each receiver.  Some Appends may be delayed
-        briefly.
-        """
+        """Send ``messages`` as one frame per receiver.  Some Appends may be delayed briefly."""
         frames: dict[int, list[Message]] = {}
         commits: dict[int, int] = {}
         has_entries = False

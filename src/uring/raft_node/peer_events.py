@@ -103,9 +103,7 @@ class PeerEvents:
         return True
 
     def joined_cluster(self, but: int = 0) -> None:
-        """Reconnect to all nodes except ``but``, so that they get a hello with the new
-        cluster ID.
-        """
+        """Reconnect to all nodes except ``but``, to send them the new cluster ID in a hello."""
         context = self.context
         cluster = context.directory.identity.cluster_id.hex()
         context.log.info("this node belongs to cluster {cluster}", cluster=cluster)

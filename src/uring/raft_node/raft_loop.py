@@ -42,12 +42,10 @@ class RaftLoop:
     _call: IDelayedCall | None = field(default=None, init=False)
     _appends: list[StorageAppend] = field(factory=list, init=False)
     _unwritten_commit: HardState | None = field(default=None, init=False)
-    """A hard state whose write is deferred until the next entries, as only its commit
-    index is new."""
+    """A hard state that only advances the commit index, to be written with the next entries."""
     _is_writing: bool = field(default=False, init=False)
     _notices: list[Message] = field(factory=list, init=False)
-    """Messages that announce a commit to the followers, held back until the client has
-    its reply."""
+    """Commit notices for the followers, held back until the waiting client has its reply."""
 
     # -- turns -----------------------------------------------------------------------------------
 
@@ -338,9 +336,7 @@ class RaftLoop:
         return not saved.commit < self.context.conf_index <= hard_state.commit
 
     def _install(self, append: StorageAppend) -> None:
-        """Replace the state and the log with the received snapshot, then write any later
-        entries.
-        """
+        """Replace the state and the log with the received snapshot, then write later entries."""
         assert append.snapshot is not None
         context = self.context
         meta = append.snapshot.meta

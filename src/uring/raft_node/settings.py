@@ -36,8 +36,7 @@ class NodeSettings:
     After a restart, the node must replay all entries since the last flush.
     """
     log_bytes_max: int = 1 << 50
-    """The journal usage, in bytes, that triggers a flush.  A half full journal always
-    triggers one."""
+    """The used journal bytes that trigger a flush.  A half full journal always triggers one."""
     trailing_entries: int = 10_000
     """The maximum number of applied entries that the log keeps for lagging followers."""
     history_entries: int | None = None
@@ -47,8 +46,7 @@ class NodeSettings:
     history_seconds: float = 600.0
     """How long the history keeps a change, within its limits (see history_compaction.py)."""
     client_compacts: bool = False
-    """Whether clients compact the history.  If so, only the limits apply, and not a
-    change's age."""
+    """Whether clients compact the history.  If so, changes never expire by age."""
     host: str = ""
     """The name of the machine or container."""
     data_dir: str = ""
@@ -58,5 +56,4 @@ class NodeSettings:
     disk_reserve: int = 0
     """The free disk space, in bytes, below which new data is rejected.  0 disables the check."""
     quota: int = 0
-    """The on-disk size of the keys, in bytes, above which new data is rejected.  0 means
-    no limit."""
+    """The keys' size on disk, in bytes, above which new data is rejected.  0 means no limit."""

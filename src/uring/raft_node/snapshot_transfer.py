@@ -82,8 +82,7 @@ class Outgoing:
     _chunk: tuple[tuple[bytes, int], bytes, bytes | None] | None = field(default=None, init=False)
     """A cache of the last chunk read: ``((position, limit), data, next position)``."""
     _expected: bytes | None = field(default=None, init=False)
-    """The position of the next chunk, or None if there is none or the current one has
-    more parts."""
+    """The next chunk's position.  None at the end, or while the current chunk has more parts."""
 
     def slow_down(self) -> None:
         self.limit = min(self.limit, max(PART_BYTES_MIN, self.sent_bytes // 2))
@@ -115,9 +114,7 @@ class Outgoing:
         return Part(data[self.offset : end], more, summary)
 
     def read_ahead(self) -> None:
-        """Prefetch the chunk that the follower will request next.  Runs in the background
-        thread.
-        """
+        """Prefetch the chunk that the follower needs next.  Runs in the background thread."""
         if self._expected is not None:
             self._load(self._expected, self.limit)
 
@@ -150,8 +147,10 @@ class SnapshotTransfers:
     context: Context
     _outgoing: dict[int, Outgoing] = field(factory=dict, init=False)
     _held: dict[int, tuple[int, float]] = field(factory=dict, init=False)
-    """Maps a follower's ID to the index of its new snapshot and the time until which later log
-    entries are kept for it."""
+    """For each follower that has just received a snapshot: (snapshot index, deadline).
+
+    The log entries after that index are kept until the deadline.
+    """
     _incoming: Incoming | None = field(default=None, init=False)
     _complete: Incoming | None = field(default=None, init=False)
 

@@ -69,9 +69,7 @@ class Channel:
         return self.endpoints[self._current]
 
     def in_order(self) -> list[str]:
-        """Return the endpoints in the order in which they are tried, starting with the
-        current one.
-        """
+        """Return the endpoints in failover order, starting with the current one."""
         return self.endpoints[self._current :] + self.endpoints[: self._current]
 
     def no_answer(self) -> Unreachable:

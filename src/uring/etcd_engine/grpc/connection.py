@@ -115,8 +115,7 @@ class Call:
         self.can_move = can_move
         """Whether the call can safely be abandoned and retried on another member."""
         self.is_paused = False
-        """While True, received messages are buffered, not delivered; see
-        :meth:`Connection.resume`."""
+        """Whether received messages are buffered until :meth:`Connection.resume` is called."""
         self.number = 0
         self.window = 0
         self.unsent = memoryview(b"")
@@ -152,8 +151,7 @@ class Connection:
         self._block_flags = 0
         self._decoder = hpack.Decoder()
         self._decoded: dict[bytes, dict[str, str]] = {}
-        """A cache of decoded header blocks, which is valid until the HPACK dynamic table
-        changes."""
+        """A cache of decoded header blocks, valid until the HPACK dynamic table changes."""
         self._timer: Cancellable | None = None
         self._busy_until = 0.0
 

@@ -36,8 +36,10 @@ Replaying this much takes about a second.  Less is not worth a flush, which make
 its tables.
 """
 MERGE_CHECKS = 30
-"""How many times after a flush to free the files that LevelDB has compacted,
-PAUSE_SECONDS apart."""
+"""The number of passes after a flush that free the files which LevelDB has compacted.
+
+The passes are PAUSE_SECONDS apart.
+"""
 CLIENTS_FIRST_SECONDS = 0.05
 """The delay, in seconds, before writing the changes of an expensive entry.
 

@@ -67,13 +67,11 @@ class PendingChange:
     no_quorum_since: float | None = None
     """When the leader first found that this removal would leave too few live voters."""
     transfer_begun: bool = False
-    """Whether a leadership transfer was started.  It is not retried, as each attempt
-    blocks writes."""
+    """Whether a leadership transfer was started.  A second attempt would block writes again."""
     proposed: float = NEVER
     """When the change was last proposed or sent to the leader.  After that, it may take effect."""
     confirm: bool = False
-    """Whether the leader must confirm success, because an opposite change may still be in
-    flight."""
+    """Whether the leader must confirm success, as an opposite change may still be in flight."""
 
     def undoes(self, other: PendingChange) -> bool:
         kinds = {self.action.partition("-")[0], other.action.partition("-")[0]}
@@ -91,8 +89,7 @@ class MembershipChanges:
     serving: ServingStatus
     _pending: dict[tuple[str, int], PendingChange] = field(factory=dict, init=False)
     _recent: deque[PendingChange] = field(factory=lambda: deque(maxlen=100), init=False)
-    """The most recent changes, even finished ones, so that resent older requests cannot
-    undo them."""
+    """Recent changes, even finished ones, kept so that resent older requests cannot undo them."""
     _round: tuple[float, int] = field(default=(NEVER, 0), init=False)
     """The start time and commit index of the learners' current catch-up round (thesis 4.2.1)."""
     _proposed_node: int = field(default=0, init=False)
@@ -103,9 +100,7 @@ class MembershipChanges:
     def request(
         self, action: Action, node_id: int, address: str = "", call: Call | None = None
     ) -> Deferred[None]:
-        """Start a change for a client of this node.  The Deferred fires when it has taken
-        effect.
-        """
+        """Start a change for a local client.  The Deferred fires when it has taken effect."""
         change = self._new(action, node_id, address, call)
         if late := self._late_copy(change):
             return fail(late)

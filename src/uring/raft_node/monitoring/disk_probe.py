@@ -49,8 +49,7 @@ class DiskProbe:
 
     directory: Path
     submit: Callable[[Callable[[], Any], Callable[[Any], None]], None]
-    """``submit(work, done)`` runs ``work`` in a thread, and passes the result or Failure to
-    ``done``."""
+    """``submit(work, done)`` runs ``work`` in a thread, then ``done(result or Failure)``."""
     seconds: Callable[[], float]
     clock: Callable[[], float] = time.perf_counter
     _waiting: list[Deferred[dict[str, Any]]] = field(factory=list, init=False)

@@ -52,8 +52,7 @@ class ServingStatus:
     _is_asking: bool = field(default=False, init=False)
     _confirmations: int = field(default=0, init=False)
     _unconfirmed_ticks: int = field(default=0, init=False)
-    """The consecutive ticks spent waiting for a leader.  A process suspension counts as
-    one tick."""
+    """Consecutive ticks spent waiting for a leader.  A process suspension counts as one tick."""
     _given_up_at: int | None = field(default=None, init=False)
     """The value of ``reads.confirmations`` when this node last gave up waiting for the leader."""
     _was_removed: bool = field(default=False, init=False)
@@ -198,9 +197,7 @@ class ServingStatus:
         self.update()
 
     def update(self) -> None:
-        """Update whether the APIs may serve, and fail all requests if this node has been
-        removed.
-        """
+        """Update whether the APIs may serve, and fail all requests if this node was removed."""
         self.context.access.is_current = self.is_current()
         was_member, self._was_member = self._was_member, self.is_member
         if was_member and not self._was_member:
@@ -228,9 +225,7 @@ class ServingStatus:
             self.context.update_role()
 
     def on_read_index(self, message: ReadIndex) -> None:
-        """Reply if this node is the leader.  Otherwise ignore the request; the sender
-        will retry.
-        """
+        """Reply if this node is the leader.  Otherwise do nothing; the sender will retry."""
         if self.context.raft.is_leader and not self.refuses(message):
             self.context.raft.step(message)
 

@@ -60,8 +60,7 @@ class QueuedCommands(Struct, eq=False):
     done: Done
     deadline: float
     check: Check | None
-    """Rechecks the commands' permissions.  None for the node's own commands, which need
-    no token."""
+    """Rechecks the commands' permissions.  None for internal commands, which need no token."""
     number: int
     """The request's sequence number in this process, which keeps the order when it is requeued."""
     client: object
@@ -86,16 +85,14 @@ class Batch(Struct):
     tokens: int
     """The revision of the access tokens that the commands were checked against."""
     repeated: bool = False
-    """Whether the batch was proposed more than once.  If so, a refusal may apply to only
-    one copy."""
+    """Whether the batch was proposed more than once, so a refusal may apply to only one copy."""
 
 
 @define
 class Proposals:
     settings: NodeSettings
     incarnation: int
-    """A nonzero number that distinguishes this process from earlier ones on the same data
-    directory."""
+    """A nonzero number that tells this process from earlier ones on the same data directory."""
     seconds: Callable[[], float]
     measures: Measures = field(factory=Measures)
     tokens: int = 0

@@ -70,9 +70,7 @@ class Pacing:
         return spread >= self.tick / 4
 
     def sent_with_tick(self, now: float, spread: float) -> None:
-        """Record a delayed round, whose first and last renewals arrived ``spread``
-        seconds apart.
-        """
+        """Record a delayed round, whose renewals arrived over ``spread`` seconds."""
         self._sent_at = now
         if self.is_fleet(spread):
             self._back_off = 1
@@ -91,8 +89,7 @@ class Renewals:
     waiting: int = field(default=0, init=False)
     _queue: list[_Request] = field(factory=list, init=False)
     _is_due: bool = field(default=False, init=False)
-    """Whether to send the queued renewals in this reactor iteration, rather than at the
-    next tick."""
+    """Whether to send the queued renewals in this reactor iteration, not at the next tick."""
     _rounds: dict[bytes, list[_Request]] = field(factory=dict, init=False)
     """The rounds that are waiting for the leader's reply, by round name, oldest first."""
     _count: int = field(default=0, init=False)

@@ -83,9 +83,7 @@ class RemainingLeaseTime:
             context.mesh.send(leader, [request])
 
     def on_request(self, request: LeaseTimeRequest) -> None:
-        """Reply if this node is the leader.  Otherwise ignore the request; the sender
-        will retry.
-        """
+        """Reply if this node is the leader.  Otherwise do nothing; the sender will retry."""
         if not self.context.raft.is_leader:
             return
         left = self.expiry.seconds_left(int.from_bytes(request.lease))

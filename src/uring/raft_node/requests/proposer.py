@@ -93,9 +93,7 @@ class Proposer:
         self._forwarded.append(message)
 
     def _propose_received(self) -> None:
-        """Propose all forwarded batches together, so that each follower gets them in one
-        message.
-        """
+        """Propose all forwarded batches together, so each follower gets them in one message."""
         forwarded, self._forwarded = self._forwarded, []
         allowed = [each for each in forwarded if not self.serving.refuses(each)]
         if allowed:

@@ -69,9 +69,7 @@ _is_allowed = False
 
 
 def allow_short_switch_interval() -> None:
-    """Allow changes to the interpreter's switch interval.  Call it only if the node owns the
-    process.
-    """
+    """Allow changes to the thread switch interval.  Only for a node that owns its process."""
     global _is_allowed
     _is_allowed = True
 
