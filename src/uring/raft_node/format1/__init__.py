@@ -1,6 +1,9 @@
-"""Converts data directories and backups of format 1 (docs/reference/format-1.md).
+"""Converts data directories and backups from format 1 (see docs/reference/format-1.md).
 
-This package is imported only when such data is found.  Start with ``directories.py``; it and
-``backups.py`` are the interface.  Format 1 never changes again, so its limits and rules are stated
-here, and are not taken from the packages that a running node uses.
+Start with ``directories.py``, which together with ``backups.py`` is the package's interface.  The
+package is imported only when data in format 1 is found.
+
+Conversion replays the old log, and must reach exactly the result that the old release would.
+Format 1's limits and rules are therefore defined here, rather than imported from the current code,
+where they may change.
 """

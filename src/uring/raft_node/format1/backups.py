@@ -1,4 +1,4 @@
-"""Converts a backup of format 1.  The file is like a present one, but its records differ."""
+"""Restores a format 1 backup.  The file has the current layout, but its records need converting."""
 
 from __future__ import annotations
 
@@ -31,13 +31,15 @@ def unpack(
     cluster_id: bytes,
     progress: Callable[[int], None],
 ) -> None:
-    """Fill ``data_dir`` with the state in ``backup`` and without members, or not at all.
+    """Create a data directory from ``backup``, without members, completely or not at all.
 
-    ``progress`` is called with the size of each chunk.  Raises BackupDamaged, DirectoryError.
+    ``progress`` is called with the size of each chunk.  Raises :exc:`BackupDamaged` or
+    :exc:`DirectoryError`.
     """
     identity = Identity(cluster_id, node_id, os.urandom(ID_BYTES), 0)
     covered = Covered(backup.manifest.index, backup.manifest.term)
-    is_new = not data_dir.exists()  # otherwise it may be a mount point, which cannot be replaced
+    # An existing directory may be a mount point, which a rename cannot replace.
+    is_new = not data_dir.exists()
     partial = data_dir.with_name(f".{data_dir.name}{PARTIAL}") if is_new else data_dir / PARTIAL
     with explained(data_dir):
         data_dir.parent.mkdir(parents=True, exist_ok=True)
@@ -49,7 +51,8 @@ def unpack(
                 partial.rename(data_dir)
             else:
                 make_private(data_dir, PARTIAL)
-                for name in (DATABASE, JOURNAL):  # no node starts with only the database
+                # Move the journal last: a node refuses to start with only the database.
+                for name in (DATABASE, JOURNAL):
                     (partial / name).rename(data_dir / name)
                     sync_directory(data_dir)
         except StoreDamaged as error:
@@ -63,7 +66,7 @@ def unpack(
 def _records(
     backup: BackupReader, progress: Callable[[int], None]
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the replicated records.  The others are about the members of the old cluster."""
+    """Yield the backup's replicated records, skipping those about the old cluster's members."""
     for chunk in backup.chunks():
         end = 0
         while end < len(chunk):

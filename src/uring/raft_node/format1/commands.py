@@ -1,4 +1,4 @@
-"""The commands in a log of format 1."""
+"""The commands that can appear in a format 1 log, for decoding its entries."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ class Cas(_Fields, tag="C"):
     check: str | None
     value: str
     lenient: bool = False
-    """A missing key is created whatever ``check`` is, and an equal value is not stored again."""
+    """If set, a missing key is created regardless of ``check``, and a key that already has
+    ``value`` counts as a success without being written again."""
 
 
 class PutOp(_Fields, tag="p"):
@@ -174,7 +175,7 @@ RingCommand: TypeAlias = (
     | AbandonNode
     | LimitHandoffs
 )
-"""The commands that need an existing ring."""
+"""The commands that apply only if a ring exists."""
 
 # -- tokens ----------------------------------------------------------------------------------------
 
@@ -186,7 +187,7 @@ class AddToken(_Fields, tag="tA"):
     prefixes: tuple[str, ...]
     name: str
     by: str = ""
-    """The ID of the token that has sent the command."""
+    """The ID of the token that the command was sent with."""
 
 
 class RemoveToken(_Fields, tag="tR"):
@@ -206,7 +207,7 @@ Command: TypeAlias = (
 
 
 class Batch(_Fields):
-    """The data of a log entry."""
+    """The payload of one log entry: commands, and the numbers that identify duplicate batches."""
 
     proposer: int
     incarnation: int
@@ -219,5 +220,5 @@ decode_batch = msgspec.msgpack.Decoder(Batch).decode
 
 
 def has_size(text: str, bytes_max: int) -> bool:
-    """Tell whether ``text`` has 1 to ``bytes_max`` bytes."""
+    """Return whether ``text`` is 1 to ``bytes_max`` bytes long in UTF-8."""
     return 0 < len(text.encode()) <= bytes_max

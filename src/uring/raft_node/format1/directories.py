@@ -1,13 +1,14 @@
-"""Converts a data directory of format 1 in its place.
+"""Converts a format 1 data directory in place, in three crash-safe steps.
 
-1. The new journal and database are written below ``converting/``.  The old files are only read, and
-   the next attempt begins again.
-2. ``log/`` is moved to ``format-1/``.  This one rename decides: the old program refuses the
-   directory from now on, and the next attempt continues with step 3.
-3. The new files are moved up, the other old ones follow ``log/``, and ``converting/`` is removed.
+1. Write the new journal and database in ``converting/``.  The old files are only read, so after a
+   crash the next attempt starts over.
+2. Move ``log/`` into ``format-1/``.  This rename is the commit point: from then on the old release
+   refuses the directory, and after a crash the next attempt resumes at step 3.
+3. Move the new files into the data directory, move the remaining old files into ``format-1/``, and
+   remove ``converting/``.
 
-Everything happens inside the data directory, which may be a mount point, and the only place where
-the node can write.
+Everything happens inside the data directory, because it may be a mount point and the only place
+where the node can write.
 """
 
 from __future__ import annotations
@@ -39,7 +40,8 @@ from uring.raft_node.store.records import Covered
 from uring.raft_node.store.snapshots import DATABASE
 
 ORIGINAL = "format-1"
-"""The folder that keeps the old files.  The old program can use it as its data directory."""
+"""The subdirectory that preserves the old files.  The old release can use it as a data
+directory."""
 
 _NEW = Path(CONVERTING, "new")
 _SMALL_JOURNAL_BYTES = 1 << 20
@@ -60,7 +62,7 @@ new cluster, with everything in its own log.
 
 
 def convert(path: Path, node_id: int, journal_bytes: int) -> None:
-    """Convert the directory of the only member of a cluster.  Raises DirectoryError."""
+    """Convert the directory of a single-node cluster.  Raises :exc:`DirectoryError`."""
 
     def write(old: OldDirectory) -> None:
         _require_only_member(path, old)
@@ -72,10 +74,10 @@ def convert(path: Path, node_id: int, journal_bytes: int) -> None:
 def recover(
     path: Path, node_id: int, advertise: str | None, found: Callable[[DataDirectory, str], None]
 ) -> None:
-    """Convert the directory of any member.
+    """Convert the directory of any member, making it the only member of a new cluster.
 
-    ``found`` gets the new directory and the address of the node, and must make it a new cluster.
-    Raises DirectoryError, and the errors of ``found``.
+    ``found`` is called with the converted directory and the node's address, and must create the new
+    cluster in it.  Raises :exc:`DirectoryError`, or whatever ``found`` raises.
     """
 
     def write(old: OldDirectory) -> None:
@@ -92,7 +94,7 @@ def recover(
 
 
 def check(path: Path, node_id: int) -> None:
-    """Raise DirectoryError if :func:`convert` would.  Changes nothing."""
+    """Do a dry run of :func:`convert`, raising :exc:`DirectoryError` if it would fail."""
     with _locked(path):
         if not _is_decided(path):
             with _opened(path, node_id) as old:
@@ -101,7 +103,10 @@ def check(path: Path, node_id: int) -> None:
 
 
 def recovery_warning(path: Path, node_id: int) -> str:
-    """Return where the log ends, and what :func:`recover` does.  Raises DirectoryError."""
+    """Return the text that tells the user where the log ends and what :func:`recover` will do.
+
+    Raises :exc:`DirectoryError`.
+    """
     with _locked(path):
         if _is_decided(path):
             raise DirectoryError(f"{path}: is nearly converted; start the node to complete this")
@@ -133,7 +138,10 @@ def _is_decided(path: Path) -> bool:
 
 @contextmanager
 def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
-    """Open the old files.  ``converting/`` is removed afterwards unless step 2 was done."""
+    """Open the old files for reading, with a fresh ``converting/`` as the work directory.
+
+    On exit, ``converting/`` is removed unless the conversion has been committed (step 2).
+    """
     if (path / JOURNAL).exists() or (path / DATABASE).exists():
         raise DirectoryError(
             f"{path}: has the files of format 1 ({LOG}, {STATE}) and of the current format "
@@ -169,11 +177,15 @@ def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
 
 
 def _require_only_member(path: Path, old: OldDirectory) -> None:
-    """Raise DirectoryError if other nodes may have another log than this one."""
+    """Raise :exc:`DirectoryError` unless this node is its cluster's only member.
+
+    Conversion applies the whole log, and other members' logs could differ from this one.
+    """
     identity = old.identity
     if not identity.cluster_id and not old.last_index:
-        return  # it still waits to be added
-    # A founder that has lost its disk and catches up reads about its former self first.
+        return  # a new node that has not been added to a cluster yet
+    # Compare instance IDs as well as node IDs.  If the cluster's first node lost its disk and is
+    # catching up, the early log lists its node ID as the only member, but with its old disk.
     instances = {node_id: member.instance for node_id, member in old.members.items()}
     if instances != {identity.node_id: identity.instance_id}:
         raise DirectoryError(
@@ -203,8 +215,8 @@ def _decide(path: Path) -> None:
 
 
 def _complete(path: Path) -> None:
-    """Do what remains of step 3."""
-    sync_directory(path / ORIGINAL)  # the process may have ended right after a rename
+    """Perform step 3 of the conversion.  This is safe to repeat after a crash."""
+    sync_directory(path / ORIGINAL)  # a crash may have come between step 2's rename and its sync
     with (path / LOG).open("w") as marker:
         marker.write(_MARKER)
         marker.flush()

@@ -1,7 +1,8 @@
-"""The keys, the leases and the revision of format 1, while they are converted.
+"""Format 1's keys, leases and revision during a conversion.
 
-Keys are written to the new database at once, with the records of docs/internals/disk.md, and
-later commands change them there.  Leases stay in memory until :meth:`Keyspace.store`.
+Keys are written to the new database immediately, in the layout that docs/internals/disk.md
+describes, and replayed commands update them there.  Leases stay in memory until
+:meth:`Keyspace.store`.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _TRIPLE = struct.Struct(">QQQ")
 
 @frozen
 class Records:
-    """The replicated records of the new database."""
+    """Direct access to the replicated records in the new database."""
 
     _db: LevelDB
 
@@ -54,14 +55,14 @@ class Lease:
 class Keyspace:
     records: Records
     revision: int = 0
-    """In format 1, each change of a key or of the ring has its own revision."""
+    """The current revision.  Format 1 increments it for each change to a key or to the ring."""
     leases: dict[int, Lease] = field(factory=dict)
     last_lease: int = 0
 
     # -- records of format 1 -----------------------------------------------------------------------
 
     def load(self, kind: bytes, rest: bytes, value: bytes) -> None:
-        """Convert the record whose key is ``kind`` (one of ``aklnr``) and ``rest``."""
+        """Convert one format 1 record.  ``kind`` is its key's first letter (a, k, l, n or r)."""
         if kind == b"k":
             self.records.put(CLIENT + rest, _converted(value))
         elif kind == b"a":
@@ -74,7 +75,7 @@ class Keyspace:
             self.revision = int.from_bytes(value)
 
     def store(self) -> None:
-        """Write the leases and the revision.  The history begins at this revision."""
+        """Write the leases and the current revision, at which the watch history starts."""
         for lease_id, lease in self.leases.items():
             self.records.put(b"l" + lease_id.to_bytes(8), _TRIPLE.pack(*astuple(lease)))
         self.records.put(b"n", _PAIR.pack(self.last_lease, len(self.leases)))
@@ -88,7 +89,7 @@ class Keyspace:
         return None if record is None else KeyValue(name, record)
 
     def put(self, name: bytes, value: bytes, lease: int = 0) -> None:
-        """Store a key at the next revision."""
+        """Increment the revision and store the key ``name`` at it."""
         old = self.get(name)
         self._detach(old)
         self.revision += 1
@@ -96,11 +97,11 @@ class Keyspace:
         self._store(name, record, lease)
 
     def create(self, name: bytes, value: bytes, revision: int, lease: int = 0) -> None:
-        """Store a key for something that format 1 keeps outside of its keys."""
+        """Create a key for data that format 1 does not keep in keys, such as the ring or tokens."""
         self._store(name, new_record(None, revision, value, lease), lease)
 
     def delete(self, name: bytes) -> None:
-        """Delete a key at the next revision, if it exists."""
+        """Delete the key ``name`` and increment the revision, if the key exists."""
         old = self.get(name)
         if old is not None:
             self._detach(old)
@@ -116,14 +117,15 @@ class Keyspace:
     def _detach(self, item: KeyValue | None) -> None:
         if item is not None and item.lease:
             self.records.delete(_attached(item.lease, item.name))
-            # When the ring ends the lease of a worker, the keys of this lease remain.
+            # The lease may be gone: when the ring removes a worker, it drops the worker's lease but
+            # leaves the attached keys.
             if item.lease in self.leases:
                 self.leases[item.lease].key_count -= 1
 
     # -- leases ------------------------------------------------------------------------------------
 
     def grant(self, ttl_ms: int) -> int | None:
-        """Create a lease, and return its ID; None if that is refused."""
+        """Create a lease and return its ID, or None if format 1 would refuse it."""
         if ttl_ms not in _TTL_MS or len(self.leases) >= _LEASES_MAX:
             return None
         self.last_lease += 1
@@ -141,10 +143,11 @@ def _attached(lease: int, name: bytes) -> bytes:
 
 
 def _converted(record: bytes) -> bytes:
-    """Return the record of a key in the present format.
+    """Convert a key's record from format 1 to the current format.
 
-    Format 1 has the create revision, the mod revision, the lease if the highest bit is set, and the
-    value.  It does not count the changes of a key, so the version is the lowest possible one.
+    A format 1 record has the create revision, the mod revision, a lease ID if the create revision's
+    top bit is set, and the value.  It has no version counter, so the key gets the lowest version
+    that fits: 1 if it was never modified, otherwise 2.
     """
     created, modified = _PAIR.unpack_from(record)
     start = _PAIR.size

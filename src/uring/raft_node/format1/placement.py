@@ -1,8 +1,10 @@
-"""The placement of vnodes in format 1.
+"""Reproduces format 1's assignment of vnodes to nodes.
 
-Its log contains the requested change of a ring, and not the result.  Workers may already have moved
-their data, so the conversion must compute exactly the assignment that the old node has shown.  The
-algorithm is the present one, except that it ends its search early if a clash cannot be avoided.
+A format 1 log records the requested change to a ring, not the resulting assignment.  Workers may
+already have moved their data, so the conversion must compute exactly the assignment that the old
+release reported.  The algorithm is the current one, except that it cuts its search short if a clash
+is unavoidable. (Two vnodes *clash* if they have the same owner and are less than ``replicas``
+apart, which puts two replicas on one node.)
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ from uring.core.ring.plans import contiguous
 _FULL_SEARCH = Budget(idle_steps=1000, exchanges=400_000)
 _SHORT_SEARCH = Budget(idle_steps=60, exchanges=40_000, uses_paths=False)
 _CHECKED_SIZE_MAX = 1 << 16
-"""Larger rings always get the full search."""
+"""The largest ring that is checked for unavoidable clashes.  Larger ones get the full search."""
 
 
 def assign(definition: Definition, before: Owners, nodes: tuple[Node, ...]) -> Owners:
-    """Return the assignment after the nodes of ``definition`` have been replaced by ``nodes``."""
+    """Return the new assignment when the ring's nodes change from ``definition`` to ``nodes``."""
     if definition.strategy == "continuous":
         return contiguous(definition.size, nodes)
     targets = before[:]
@@ -51,7 +53,11 @@ def _search(
 def _must_clash(
     before: Owners, moves: Moves, limits: Mapping[int, tuple[int, int]], replicas: int
 ) -> bool:
-    """Tell whether a node must keep vnodes that clash, or a vnode clashes with every taker."""
+    """Return whether a clash is unavoidable.
+
+    That is the case if a node must keep vnodes that clash with each other, or if a vnode that must
+    move would clash on every node that could take it.
+    """
     size = len(before)
     owned: dict[int, list[int]] = {slot: [] for slot in limits}
     for vnode, slot in enumerate(before):
@@ -71,7 +77,7 @@ def _must_clash(
 
 
 def _most_without_clash(vnodes: Sequence[int], size: int, replicas: int) -> int:
-    """Return how many of the ascending ``vnodes`` one node can own without a clash."""
+    """Return how many of the sorted ``vnodes`` one node can own, at most, without a clash."""
     most = 0
     for place, first in enumerate(vnodes):
         if first - vnodes[0] >= replicas:

@@ -1,10 +1,11 @@
-"""Reads a data directory of format 1 without changing it.
+"""Reads a format 1 data directory without modifying it.
 
-Such a directory has two LevelDB databases.  ``log/`` contains the identity, the hard state and the
-entries; ``state/`` contains the replicated records, and the members as of the applied entry.  The
-state is written late, so after a kill the log has many entries that the state lacks.
+Such a directory has two LevelDB databases.  ``log/`` holds the node's identity, the Raft hard state
+and the log entries.  ``state/`` holds the replicated records, and the members as of the last
+applied entry.  The state is written lazily, so if the node was killed, the log has many entries
+that are not in the state yet.
 
-LevelDB changes a database when it opens it.  Therefore only copies are opened.
+LevelDB modifies a database when it opens it, so only copies are opened.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ STATE = "state"
 STATE_NEW = "state.new"
 STATE_OLD = "state.old"
 RECORD = b"\x02"
-"""The first byte of the keys of replicated records in the state, and of entries in the log."""
+"""The key prefix of replicated records in ``state/``, and of log entries in ``log/``."""
 
 _END = b"\x03"
 _INSTALLED = b"\x00installed"
@@ -50,7 +51,7 @@ class _ChangeContext(Struct, array_like=True):
 
 
 class OldDirectory:
-    """The contents of a directory, as the old program would see them at its next start."""
+    """A format 1 directory's contents, as the old release would see them at its next start."""
 
     def __init__(self, log: Readable, state: Readable) -> None:
         self._log = log
@@ -68,7 +69,7 @@ class OldDirectory:
         self._applied: tuple[int, int] = _fields(state, b"\x01applied", ">QQ") or (0, 0)
         self._is_log_replaced = self._check_applied()
         self.members = _decode_members(_protected(state, b"\x01members") or b"")
-        """The members at the end of the log."""
+        """The cluster's members, after applying every membership change in the log."""
         self.last_index: int = self._applied[0]
         self.last_term: int = self._applied[1]
         for entry in self.entries():
@@ -81,7 +82,10 @@ class OldDirectory:
             raise StoreDamaged(f"the log ends at {self.last_index}, before commit index {commit}")
 
     def _check_applied(self) -> bool:
-        """Check that the log continues the state; return True if a snapshot has replaced it."""
+        """Check that the log contains the state's last applied entry, or starts right after it.
+
+        Return True if the log is obsolete instead, because the state comes from a newer snapshot.
+        """
         index, term = self._applied
         boundary = _fields(self._log, b"\x01boundary", ">QQ") or (0, 0)
         if self._applied == boundary:
@@ -91,18 +95,20 @@ class OldDirectory:
             if record is not None and _decode_entry(record).term == term:
                 return False
             if _fields(self._state, _INSTALLED, ">QQ") == self._applied:
-                return True  # the node ended before it had emptied its log
+                # The node stopped after installing a snapshot but before it cleared its log.
+                return True
         raise StoreDamaged(f"the log lacks entry {index} of term {term}, where the state stands")
 
     def records(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the replicated records of the state, in ascending order."""
+        """Yield the state's replicated records in ascending key order."""
         for key, value in _iterate(self._state, RECORD):
             yield key[len(RECORD) :], value
 
     def entries(self) -> Iterator[Entry]:
-        """Yield all entries that the state lacks.
+        """Yield all log entries that have not been applied to the state.
 
-        The stored commit index lags behind, so any of them may have been acknowledged.
+        This includes entries past the stored commit index.  That index lags behind, so any of them
+        may have been acknowledged to a client.
         """
         if self._is_log_replaced:
             return
@@ -116,9 +122,9 @@ class OldDirectory:
 
 @contextmanager
 def opened(path: Path, copies: Path) -> Iterator[OldDirectory]:
-    """Open the directory at ``path`` by way of the new directory ``copies``.
+    """Open the format 1 directory ``path``, copying its databases to the new directory ``copies``.
 
-    Raises StoreDamaged, and the errors of LevelDB and of the file system.
+    Raises :exc:`StoreDamaged`, or a LevelDB or file system error.
     """
     copies.mkdir()
     with ExitStack() as stack:
@@ -127,7 +133,7 @@ def opened(path: Path, copies: Path) -> Iterator[OldDirectory]:
 
 
 def _find_state(path: Path, copies: Path) -> Path:
-    """Return the valid state; the node may have ended while it installed a snapshot."""
+    """Return the path of the valid state database, even if a crash interrupted a snapshot swap."""
     if (path / STATE).exists():
         return path / STATE
     if (path / STATE_NEW).exists():
@@ -146,17 +152,19 @@ def _open_copy(database: Path, copies: Path) -> closing[LevelDB]:
     copy = copies / database.name
     if not copy.exists():
         _copy_database(database, copy)
-    # LevelDB takes a damaged length for the end of the file, and would drop acknowledged entries.
+    # Check the write-ahead logs for corruption first.  LevelDB mistakes a corrupt length field for
+    # the end of the file, and would silently drop acknowledged entries.
     for file in copy.glob("*.log") if database.name == LOG else ():
         find_torn_record(file)
     return closing(plyvel.DB(str(copy), paranoid_checks=True, compression=None))
 
 
 def _copy_database(database: Path, copy: Path) -> None:
-    """Copy the files, or link them if LevelDB will certainly not write to them.
+    """Copy a database, using hard links for the files that LevelDB will never write to.
 
-    It numbers its files in one sequence.  A table with a higher number than the write-ahead logs
-    may be an unfinished one, whose number is used again.
+    LevelDB numbers all its files in one sequence, and files older than the first write-ahead log
+    are final.  A table with a higher number may be unfinished.  LevelDB would reuse its number and
+    overwrite it, so it has to be a real copy.
     """
     copy.mkdir()
     files = [file for file in database.iterdir() if file.is_file()]
@@ -177,7 +185,7 @@ def _iterate(db: Readable, start: bytes) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _protected(db: Readable, key: bytes) -> bytes | None:
-    """Return the content of a record that begins with the CRC-32 of its key and its content."""
+    """Read a record that starts with a CRC-32 of its key and content, and return the content."""
     value = read(db, key)
     if value is None:
         return None
@@ -187,7 +195,7 @@ def _protected(db: Readable, key: bytes) -> bytes | None:
 
 
 def _fields(db: Readable, key: bytes, layout: str) -> Any:
-    """Return the fields of a protected record, None if it does not exist."""
+    """Unpack a checksummed record with the struct format ``layout``, or return None if missing."""
     content = _protected(db, key)
     if content is None:
         return None
@@ -214,7 +222,10 @@ def _decode_members(content: bytes) -> dict[int, MemberRecord]:
 
 
 def _change_members(members: dict[int, MemberRecord], entry: Entry) -> None:
-    """Apply a configuration change: a head, its steps, and the member that it concerns."""
+    """Apply the membership change in ``entry`` to ``members``.
+
+    The entry's data is a header, the change's steps, and optionally the affected member's record.
+    """
     end = _CHANGE_HEAD.size + _CHANGE_HEAD.unpack_from(entry.data)[2] * _CHANGE_STEP.size
     for kind, node_id in _CHANGE_STEP.iter_unpack(entry.data[_CHANGE_HEAD.size : end]):
         if kind == ConfChangeKind.REMOVE_NODE:

@@ -1,4 +1,4 @@
-"""The ring of format 1: how it is read from its records, and written as keys."""
+"""Reads format 1's ring from the old records, and writes it as keys in the current format."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _DEFAULT_LIMITS = Limits(per_node=4, in_all=64)
 
 @frozen
 class Transfer:
-    """A hand-off that has begun, with the slots of both nodes."""
+    """A vnode handoff in progress: the source and target nodes' slots, and its start revision."""
 
     source: int
     target: int
@@ -37,14 +37,14 @@ class Transfer:
 @define
 class Ring:
     definition: Definition
-    """Its nodes are not marked as workers; see ``workers``."""
+    """The ring's size, strategy and nodes.  ``is_worker`` is not set here; see ``workers``."""
     revision: int
-    """The revision of the last change of the assignment."""
+    """The revision at which the assignment last changed."""
     targets: Owners
     pending: dict[int, int] = field(factory=dict)
-    """Vnode -> its owner, if that is not the assigned node."""
+    """Maps each vnode that has not yet moved to its assigned node to its current owner's slot."""
     workers: dict[str, RingWorker] = field(factory=dict)
-    """All workers, also those whose lease has ended."""
+    """All workers by name, including those whose lease has expired or was revoked."""
     transfers: dict[int, Transfer] = field(factory=dict)
     limits: Limits = _DEFAULT_LIMITS
 
@@ -53,7 +53,7 @@ class Ring:
         return (*self.definition.nodes, *self.definition.leaving)
 
     def named(self, name: str | None) -> Node | None:
-        """Return the node with this name, which may be leaving."""
+        """Return the node called ``name``, even if it is leaving the ring, or None."""
         return next((node for node in self.all_nodes if node.name == name), None)
 
 
@@ -77,7 +77,7 @@ class _RingRecord(Struct, array_like=True):
 
 
 def load(records: Mapping[bytes, bytes]) -> Ring | None:
-    """Return the ring in the records whose keys begin with ``m``, which must be ascending."""
+    """Decode the ring from the ``m`` records, in ascending key order.  Return None if absent."""
     if b"m" not in records:
         return None
 
@@ -119,14 +119,18 @@ def _page_vnodes(size: int) -> int:
 
 
 def _decode_page(page: bytes) -> Owners:
-    """Return the slots in a page: one for each vnode after a 0, pairs of count and slot after 1."""
+    """Decode a page of vnode owners into one slot per vnode.
+
+    If the first byte is 0, the slots follow directly.  Otherwise they are run-length encoded as
+    (count, slot) pairs.
+    """
     if page[0]:
         return repeated((slot, count) for count, slot in struct.iter_unpack(">HH", page[1:]))
     return array("H", struct.unpack(f">{len(page) // 2}H", page[1:]))
 
 
 def store(ring: Ring, keyspace: Keyspace) -> None:
-    """Write the keys that ``core/ring/model.py`` and ``transfers.py`` describe."""
+    """Write ``ring`` as the keys that ``core/ring/model.py`` and ``transfers.py`` describe."""
     nodes, leaving = (
         tuple(replace(node, is_worker=node.name in ring.workers) for node in each)
         for each in (ring.definition.nodes, ring.definition.leaving)

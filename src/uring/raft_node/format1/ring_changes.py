@@ -1,4 +1,4 @@
-"""Applies the commands of format 1 that change the ring.  A refused command has no effect."""
+"""Replays the format 1 commands that change the ring.  A refused command has no effect."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _ADDRESS_BYTES_MAX = 300
 
 
 def create(keyspace: Keyspace, command: SetSize) -> Ring | None:
-    """Return a new ring, None if the command is refused."""
+    """Return a new ring, or None if format 1 would refuse ``command``."""
     size = command.size
     replicas = command.replicas
     if not (1 <= size <= _SIZE_MAX and 1 <= replicas <= min(size, _REPLICAS_MAX)):
@@ -59,7 +59,7 @@ class _Plan:
     nodes: tuple[Node, ...]
     targets: Owners
     moves: tuple[tuple[int, int, int, int], ...]
-    """Ranges of vnodes that move: first vnode, last vnode + 1, slots from and to."""
+    """The ranges of vnodes that move, as (start, exclusive end, source slot, target slot)."""
 
     def digest(self) -> str:
         found = hashlib.blake2b(digest_size=8)
@@ -137,7 +137,8 @@ class RingChanges:
         ring.revision = self._keyspace.revision
         ring.targets = plan.targets
         ring.definition = replace(ring.definition, nodes=plan.nodes, leaving=leaving)
-        # A vnode stays with its owner only if both nodes are workers.
+        # A reassigned vnode waits for a handoff only if its owner and its new node are both
+        # workers.  Otherwise it moves immediately.
         workers = {node.slot for node in ring.all_nodes if node.name in ring.workers}
         for start, end, source, target in plan.moves if workers else ():
             for vnode in range(start, end):
@@ -166,7 +167,7 @@ class RingChanges:
         return worker if worker is not None and worker.lease in self._keyspace.leases else None
 
     def _holder(self, lease: int) -> Node | None:
-        """Return the worker that holds ``lease``, if that has not ended."""
+        """Return the node whose worker holds ``lease``, or None if the lease is no longer alive."""
         names = (name for name, worker in self._ring.workers.items() if worker.lease == lease)
         return self._ring.named(next(names, None)) if lease in self._keyspace.leases else None
 
@@ -196,7 +197,7 @@ class RingChanges:
             self._commit(self._plan(change))
 
     def lease_ends(self, lease: int) -> None:
-        """Cancel the transfers of the worker that holds ``lease``, if there is one."""
+        """Cancel the transfers to and from the worker that holds ``lease``, if any worker does."""
         node = self._holder(lease)
         ring = self._ring
         if node is not None:

@@ -1,14 +1,14 @@
-"""Writes a data directory of the present format from the state and the log of format 1.
+"""Builds a data directory in the current format from a format 1 state and log.
 
-The keys of the replicated records of format 1 begin with these letters:
+In format 1, the first letters of a replicated record's key give its kind:
 
-- ``k`` a key, ``r`` the revision
-- ``l`` a lease, ``a`` a key of a lease, ``n`` the last lease ID
-- ``i``, ``j`` and ``o`` the results of requests with an idempotency key
-- ``s`` the applied batches of a node
-- ``t`` a token
-- ``m`` the ring, ``mp`` its assignment, ``mo`` the owners that differ from it, ``mn`` a worker,
-  ``ml`` the lease of a worker, ``mt`` a transfer
+- ``k``: a client's key; ``r``: the revision
+- ``l``: a lease; ``a``: a key attached to a lease; ``n``: the last lease ID
+- ``i``, ``j`` and ``o``: the results of requests with an idempotency key
+- ``s``: which of a node's batches have been applied
+- ``t``: an access token
+- ``m``: the ring; ``mp``: its assignment; ``mo``: the owners that differ from the assignment;
+  ``mn``: a worker; ``ml``: a worker's lease; ``mt``: a transfer
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from uring.raft_node.store.snapshots import DATABASE, complete
 
 
 class UnknownEntry(Exception):
-    """A log entry contains something else than commands of format 1."""
+    """A log entry cannot be decoded as a batch of format 1 commands."""
 
 
 def write_directory(
@@ -49,10 +49,11 @@ def write_directory(
     entries: Iterable[Entry],
     journal_bytes: int,
 ) -> None:
-    """Create the directory ``path``, with an empty log after ``covered``; synced on return.
+    """Create and sync the data directory ``path``, with an empty log that follows ``covered``.
 
-    Its state is the result of ``entries`` on the replicated ``records``, whose keys are ascending.
-    Raises StoreDamaged, UnknownEntry, and the errors of LevelDB and of the file system.
+    Its state is built by loading ``records``, which must be in ascending key order, and replaying
+    ``entries`` on top.  Raises :exc:`StoreDamaged`, :exc:`UnknownEntry`, or a LevelDB or file
+    system error.
     """
     path.mkdir(DIRECTORY_MODE)
     db = open_database(path / DATABASE, create=True)
@@ -74,7 +75,7 @@ def write_directory(
 
 
 class State:
-    """The replicated state of format 1, on its way into ``target``."""
+    """Format 1's state machine.  It replays old commands, and writes the result to ``target``."""
 
     def __init__(self, target: Records, records: Iterable[tuple[bytes, bytes]]) -> None:
         self._keyspace = Keyspace(target)
@@ -104,13 +105,14 @@ class State:
             raise StoreDamaged(f"record {(kind + rest)[:40]!r} is of an unknown kind")
 
     def apply(self, entry: Entry) -> None:
-        """Apply the batch of commands in ``entry``, unless it was applied before."""
+        """Apply the batch of commands in ``entry``, unless it duplicates an earlier batch."""
         try:
             batch = commands.decode_batch(entry.data)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
             raise UnknownEntry(f"log entry {entry.index} cannot be converted ({error})") from error
         identity = (batch.proposer, batch.incarnation, batch.sequence)
-        records = cast(Transaction, self._keyspace.records)  # it needs only get and put
+        # The cast is safe, because is_first_time() only calls get() and put().
+        records = cast(Transaction, self._keyspace.records)
         if is_first_time(records, *identity, batch.floor):
             for command in batch.commands:
                 self._apply(command)
@@ -150,10 +152,11 @@ class State:
         del keyspace.leases[command.lease]
 
     def store(self) -> None:
-        """Write everything that is still in memory.
+        """Finish the conversion by writing out everything that is still held in memory.
 
-        The conversion has a revision of its own, with which the history begins.  So a watch that
-        has seen all changes continues, and every other one gets a snapshot.
+        The conversion takes one revision of its own, and the watch history starts there.  A watch
+        that has seen every earlier change can therefore resume, and any other watch gets a
+        snapshot.
         """
         self._keyspace.revision += 1
         if self._ring is not None:

@@ -1,4 +1,4 @@
-"""The access tokens of format 1, which has one record for each."""
+"""Converts access tokens, which format 1 stores as one record per token."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Tokens:
         return command.id in self._tokens and command.by in admins and not leaves_no_admin
 
     def store(self) -> None:
-        """Write the key that contains all tokens, at the present revision."""
+        """Write all tokens into the single key that the current format uses for them."""
         if self._tokens:
             tokens = sorted(self._tokens.values(), key=lambda token: (token.created, token.id))
             revision = self._keyspace.revision

@@ -1,4 +1,4 @@
-"""Applies the commands of format 1 that change keys, with and without an idempotency key."""
+"""Replays the format 1 commands that write keys, including those with an idempotency key."""
 
 from __future__ import annotations
 
@@ -40,11 +40,11 @@ _RESULT_HEAD_BYTES = 25
 _UNKNOWN_COMMAND = bytes(16)
 
 Result: TypeAlias = tuple[Any, ...]
-"""The fields of a result, as format 1 stores them under an idempotency key."""
+"""A command's result, as the tuple that format 1 stores under an idempotency key."""
 
 
 def apply(keyspace: Keyspace, command: KeyCommand) -> Result | None:
-    """Apply ``command``, and return its result; None if it is refused."""
+    """Apply ``command`` and return its result, or None if format 1 would refuse it."""
     if isinstance(command, Txn):
         return _transaction(keyspace, command)
     value = b"" if isinstance(command, Delete) else command.value.encode()
@@ -72,7 +72,7 @@ def _name(key: str) -> bytes:
 
 
 def _text(item: KeyValue | None) -> str | bytes | None:
-    """Return the value of a key, as text if it is UTF-8."""
+    """Return a key's value as a string if it is valid UTF-8, otherwise as bytes."""
     if item is None:
         return None
     try:
@@ -119,7 +119,7 @@ def _holds(keyspace: Keyspace, compare: Compare) -> bool:
 
 
 def _run(keyspace: Keyspace, op: Op) -> Result | None:
-    """Carry out one operation of a transaction, and return its key as it was before."""
+    """Run one operation of a transaction, and return the key's previous state, if any."""
     name = _name(op.key)
     old = keyspace.get(name)
     if isinstance(op, PutOp):
@@ -133,9 +133,10 @@ def _run(keyspace: Keyspace, op: Op) -> Result | None:
 
 @define
 class IdempotencyKeys:
-    """The idempotency keys that were used, with the sizes of their results.
+    """The idempotency keys that format 1 remembers, with the size of each one's stored result.
 
-    The sizes decide when a key is forgotten, and so whether a repeated command has an effect.
+    Format 1 evicts the oldest keys when the results get too large.  The sizes must be tracked
+    exactly, because eviction determines whether a retried command is applied again.
     """
 
     _keyspace: Keyspace
@@ -144,7 +145,7 @@ class IdempotencyKeys:
     _total: int = field(default=0, init=False)
 
     def load(self, kind: bytes, rest: bytes, value: bytes) -> None:
-        """Read the record whose key is ``kind`` (one of ``ijo``) and ``rest``."""
+        """Load one format 1 record.  ``kind`` is its key's first letter (i, j or o)."""
         if kind == b"i":
             self._sizes[kind + rest] = len(value)
             self._total += len(value)
@@ -167,9 +168,10 @@ class IdempotencyKeys:
             self._total -= self._sizes.pop(self._order.popitem(last=False)[0])
 
     def store(self) -> None:
-        """Write the keys without their results, so that no request is applied a second time.
+        """Write the idempotency keys, so that a retried request is not applied a second time.
 
-        A result is found by the hash of its command, which format 1 encodes differently.
+        The results are dropped.  A result is matched to a retry by the hash of the command, and
+        format 1 encodes commands differently, so the hashes would never match.
         """
         records = self._keyspace.records
         size = 0

@@ -1,4 +1,4 @@
-"""Addresses of servers: ``host:port``, or a Twisted endpoint string."""
+"""Parsing of server addresses, which are either ``host:port`` or Twisted endpoint strings."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ _SSL = ("port", "interface", "privateKey", "certKey", "extraCertChain")
 _SSL_EXAMPLE = "write ssl:8443:privateKey=FILE:certKey=FILE"
 _TCP_KINDS = frozenset({"tcp", "tcp4", "tcp6", "ssl"})
 ENDPOINT_KINDS = _TCP_KINDS | {"unix", "tls", "host", "systemd", "fd"}
-"""The types of endpoint strings, which cannot be used as host names."""
+"""The prefixes of Twisted endpoint strings.  They are never interpreted as host names."""
 BACKLOG = 1024
-"""The number of connections that wait to be accepted.  With Twisted's default of 50, some of a
-thousand clients that reconnect at the same time wait for seconds until the kernel tries again."""
+"""The listen backlog.  With Twisted's default of 50, when a thousand clients reconnect at the same
+time, some of them wait seconds for the kernel to retry their connection."""
 WILDCARDS = frozenset({"0.0.0.0", "::"})
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1", "": "127.0.0.1"}
-"""The loopback address of each wildcard address."""
+"""Maps each wildcard address to the corresponding loopback address."""
 
 
 def parse(text: str) -> tuple[str, int]:
-    """Return the host, without brackets, and the port.  Raises ValueError."""
+    """Split "host:port" into the host, without brackets, and the port.  Raises ValueError."""
     match = _HOST_PORT.fullmatch(text)
     if match is None or int(match[2]) > 65535:
         raise ValueError(f"{text!r} is not an address; use host:port, for example 127.0.0.1:8080")
@@ -37,7 +37,7 @@ def parse(text: str) -> tuple[str, int]:
 
 
 def canonical(host: str) -> str:
-    """Return a host as certificates have it, so that two spellings of one name are equal."""
+    """Normalize a host name or IP address to its form in certificates, for comparisons."""
     try:
         return str(ip_address(host.strip("[]")))
     except ValueError:
@@ -54,8 +54,9 @@ def _is_host_port(text: str) -> bool:
 
 
 def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
-    """Return the endpoint that connects to ``text``.  Raises ValueError."""
-    # Not at the top, because it loads TLS, and the command line imports this module.
+    """Return a client endpoint for the address ``text``.  Raises ValueError."""
+    # Import lazily: these modules load TLS support, which would slow down the start of every
+    # command, because the command line imports this module.
     from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, clientFromString
 
     from uring.utils.runtime.twisted_hostnames import HostEndpoint
@@ -72,17 +73,17 @@ def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
 
 @frozen
 class Listener:
-    """An endpoint to listen at, and the certificate for clients if they have to use TLS."""
+    """An endpoint to listen on, and its certificate files if clients must use TLS."""
 
     endpoint: IStreamServerEndpoint
     files: Files | None = None
 
 
 def listener(reactor: Any, text: str) -> Listener:
-    """Return the endpoint and the certificate of ``text``.  Raises ValueError.
+    """Return the :class:`Listener` for the address ``text``.  Raises ValueError.
 
-    ``ssl:`` is not parsed by Twisted, because its TLS starts too early for nodes that use the same
-    port, and cannot reload certificates.
+    ``ssl:`` endpoints are parsed here rather than by Twisted.  Twisted would start TLS before peer
+    connections on the same port could be told apart, and it cannot reload certificates.
     """
     if text.startswith("ssl:"):
         from uring.raft_node.peers.tls import Files
@@ -153,7 +154,7 @@ def _host_and_port(text: str) -> tuple[str, int] | None:
 
 
 def is_local(text: str) -> bool:
-    """Tell whether only this machine can connect to the endpoint; False if that is uncertain."""
+    """Return whether only this machine can connect to the endpoint.  If unsure, return False."""
     if text.startswith("unix:"):
         return True
     host = (_host_and_port(text) or ("", 0))[0]
@@ -164,9 +165,9 @@ def is_local(text: str) -> bool:
 
 
 def advertised(text: str) -> str:
-    """Return the "host:port" at which other machines reach the endpoint.
+    """Return the "host:port" at which other machines can reach the endpoint.
 
-    Raises ValueError if it is unknown: for a wildcard address, port 0 or a path.
+    Raises ValueError if that cannot be derived: for a wildcard address, port 0 or a socket path.
     """
     host, port = _host_and_port(text) or ("", 0)
     if host in _LOOPBACK or not port:
@@ -178,15 +179,16 @@ def advertised(text: str) -> str:
 
 
 def listening(text: str) -> tuple[str, int] | None:
-    """Return the host and port at which this machine reaches the endpoint, or None."""
+    """Return the host and port for connecting to the endpoint locally, or None if it is not TCP."""
     found = _host_and_port(text)
     return found and (_LOOPBACK.get(found[0], found[0]), found[1])
 
 
 def client_url(text: str, address: str, is_tls: bool) -> str:
-    """Return the URL of the endpoint for clients of a node that others reach at ``address``.
+    """Return the URL that clients use for the endpoint ``text``.
 
-    Raises ValueError if its port is unknown.
+    A wildcard host is replaced by the host in ``address``, the node's advertised address.  Raises
+    ValueError if the endpoint has no fixed port.
     """
     host, port = _host_and_port(text) or ("", 0)
     if not port:

@@ -1,4 +1,4 @@
-"""The names in certificates."""
+"""Reading the names of nodes, hosts and clients from X.509 certificates."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cryptography.x509.oid import NameOID
 
 
 def node_name(node_id: int) -> str:
-    """Return the DNS name by which a certificate proves the ID of a node."""
+    """Return the DNS name that the certificate of the node ``node_id`` must contain."""
     return f"node-{node_id}.uring"
 
 
@@ -19,9 +19,10 @@ def host_names(certificate: x509.Certificate) -> list[str]:
 
 
 def client_name(certificate: x509.Certificate) -> str | None:
-    """Return the name by which an admin gives a role to a client's certificate.
+    """Return the name that identifies a client's certificate when an admin assigns it a role.
 
-    It is the common name, as in etcd.  Without one, it is the first DNS name, URI or mail address.
+    This is the common name, as in etcd.  If there is none, it is the first DNS name, URI or email
+    address among the subject alternative names.
     """
     try:
         common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)

@@ -1,4 +1,4 @@
-"""Encoding of the messages between nodes; a frame contains several messages for one peer."""
+"""The wire encoding of messages between nodes.  A frame holds several messages for one peer."""
 
 from __future__ import annotations
 
@@ -15,22 +15,24 @@ from uring.raft_node.raft.messages import Append, Message
 from uring.raft_node.raft.types import Entry
 
 VERSION = 1
-"""The version of the encoding; frames of other versions are refused."""
+"""The version of the wire encoding.  Frames with any other version are rejected."""
 
 PeerMessage: TypeAlias = Message | messages.Envelope
 
 _Count = Annotated[int, Meta(ge=0, le=2**63 - 1)]
 _WIRE_TYPES: dict[Any, Any] = {int: _Count, tuple[Entry, ...]: list[bytes]}
-"""The types of fields that differ from those in the message."""
+"""Maps a message field's type to its type on the wire, where the two differ."""
 
 _CLASSES: tuple[type, ...] = (*typing.get_args(Message), *typing.get_args(messages.Envelope))
-"""The index of a class is its tag: new classes must be added at the end of the envelopes."""
+"""All message classes.  A class's position here is its tag on the wire, so new classes must be
+added at the end of ``messages.Envelope``."""
 
 
 def _struct(tag: int, cls: type) -> type[msgspec.Struct]:
-    """Return a class by which msgspec checks types and ranges while it decodes a message.
+    """Return the wire form of ``cls``, which msgspec uses to validate types and ranges.
 
-    New fields are added at the end, with a default: older programs ignore and do not send them.
+    Fields are encoded by position.  Add new fields at the end and give them a default, because
+    older releases do not send them, and ignore them when they receive them.
     """
     fields = [
         (each.name, _WIRE_TYPES.get(each.type, each.type), each.default)
@@ -51,7 +53,7 @@ def _struct(tag: int, cls: type) -> type[msgspec.Struct]:
 _TAGS = {cls: tag for tag, cls in enumerate(_CLASSES)}
 _STRUCTS = {_struct(tag, cls): cls for tag, cls in enumerate(_CLASSES)}
 _ENTRIES = 1 + Append.__struct_fields__.index("entries")
-"""The position of the entries in an encoded Append, which begins with its tag."""
+"""The index of the ``entries`` field in an encoded Append, whose first item is the tag."""
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER: msgspec.msgpack.Decoder[Any] = msgspec.msgpack.Decoder(
     tuple[int, list[typing.Union[tuple(_STRUCTS)]]]  # type: ignore[misc]  # noqa: UP007
@@ -70,7 +72,7 @@ def _to_wire(message: PeerMessage) -> list[Any]:
 
 
 def decode_messages(payload: bytes) -> list[PeerMessage]:
-    """Decode the result of :func:`encode_messages`.  Raises only :exc:`DecodeError`."""
+    """Decode the output of :func:`encode_messages`.  Bad input raises :exc:`DecodeError`."""
     try:
         version, structs = _DECODER.decode(payload)
     except (msgspec.MsgspecError, ValueError, RecursionError) as problem:
@@ -92,7 +94,7 @@ def _from_wire(struct: msgspec.Struct) -> PeerMessage:
 
 
 def _check_entries(message: Append) -> None:
-    """Check that the indexes have no gaps and the terms never decrease (Log Matching, 5.3)."""
+    """Check that an Append's indexes are consecutive and its terms never decrease (paper, 5.3)."""
     index = message.prev_index
     term = message.prev_term
     for entry in message.entries:

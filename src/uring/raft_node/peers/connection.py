@@ -1,4 +1,4 @@
-"""A connection between two nodes: hellos, then frames of messages, limited in both directions."""
+"""One connection between two nodes: a handshake, then frames of messages with bounded buffers."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ from uring.raft_node.raft.storage import data_size
 from uring.utils.reactor.sockets import write_now
 
 UNACKNOWLEDGED_MILLISECONDS = 5000
-"""The kernel closes a connection if the peer does not acknowledge sent bytes within this time."""
+"""TCP_USER_TIMEOUT: the kernel closes a connection if sent data is unacknowledged for this long."""
 
 BUFFER_BYTES = 1 << 20
-"""The size of a read or a write.  With Twisted's 64 and 128 KiB, a large batch would need many
-iterations of the reactor."""
+"""The most bytes per socket read or write.  With Twisted's defaults of 64 and 128 KiB, a large
+batch would take many reactor iterations."""
 
 _TLS_RECORD = b"\x16\x03"
 """The first bytes of a TLS handshake."""
@@ -47,25 +47,29 @@ _TLS_RECORD = b"\x16\x03"
 
 @implementer(IPushProducer)
 class PeerConnection(Protocol):
-    """A connection that this node has dialled (``dialled`` is the address) or accepted (None).
+    """A connection to a peer.  ``dialled`` is the address if it is outgoing, None if incoming.
 
-    The dialling side sends its hello first, then the accepting side.  If there is a shared secret,
-    both sides then send a proof (see :mod:`uring.raft_node.peers.shared_secret`), and only after
-    that is the content of the hellos checked.  Finally the dialling side confirms with an empty
-    frame of messages, so that both sides know that they have accepted each other.
+    The handshake has three steps:
+
+    - The dialling side sends its hello, and the accepting side responds with its own.
+    - If there is a shared secret, both sides prove that they know it (see
+      :mod:`uring.raft_node.peers.shared_secret`).  The hellos' contents are checked only after
+      that.
+    - The dialling side confirms with an empty list of messages, so that both sides know that they
+      have accepted each other.
     """
 
     def __init__(self, owner: Any, dialled: str | None) -> None:
         self.owner = owner
         self.dialled = dialled
         self.where = dialled or "?"
-        """The address that was dialled, or the IP address of the other side."""
+        """The dialled address or, for an incoming connection, the peer's IP address."""
         self.claims: Hello | None = None
-        """The hello of the other side, which is not authenticated."""
+        """The peer's hello as received.  It is not authenticated, so do not trust it."""
         self.peer: Hello | None = None
-        """The hello of the other side after it was accepted."""
+        """The peer's hello once it has been authenticated and accepted, otherwise None."""
         self.refusal: HelloRefused | None = None
-        """The reason why one side has refused the other."""
+        """The refusal that either side sent during the handshake, if any."""
         self._tls: Any = None
         """The TLS state (OpenSSL.SSL.Connection), if TLS is used."""
         self.is_ready = False
@@ -74,9 +78,9 @@ class PeerConnection(Protocol):
         self._side: Side = "accepted" if dialled is None else "dialled"
         self._other_side: Side = "dialled" if dialled is None else "accepted"
         self._hellos: dict[Side, bytes] = {}
-        """The encoded hello of each side."""
+        """Each side's hello as it was sent, which is the input for the proofs of the secret."""
         self._proven: Secret | None = None
-        """The secret that the other side has proven."""
+        """The shared secret that the peer has proved it knows."""
         self._received: list[PeerMessage] = []
         self._deadline: float | None = None
         self._outbox: deque[bytes] = deque()
@@ -104,7 +108,7 @@ class PeerConnection(Protocol):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._closed = True
-        self._on_frame = lambda frame: None  # a bound method would be a reference cycle
+        self._on_frame = lambda frame: None  # drop the bound method to break the reference cycle
         if self._tls is not None and not self.is_ready:
             problem = getattr(self._tls, "certificate_problem", None)
             problem = problem or self.owner.tls.failure_of(reason)
@@ -113,7 +117,7 @@ class PeerConnection(Protocol):
         self.owner.closed(self, reason)
 
     def close(self) -> None:
-        """Close the connection at once, without sending the waiting frames."""
+        """Abort the connection immediately, discarding any queued frames."""
         self._closed = True
         transport: Any = self.transport
         if transport is not None:
@@ -124,7 +128,7 @@ class PeerConnection(Protocol):
         self.close()
 
     def check_deadline(self, now: float) -> None:
-        """Close the connection if a hello or a frame is overdue."""
+        """Close the connection if the handshake or a partly received frame has timed out."""
         if self._deadline is not None and now >= self._deadline:
             self._fail("no complete frame" if self.is_ready else "no complete hello")
 
@@ -165,7 +169,7 @@ class PeerConnection(Protocol):
         self._received += messages
 
     def _deliver(self) -> None:
-        """Pass on the messages of all received frames together, which saves turns of the node."""
+        """Deliver the messages of all received frames to the node as a single batch."""
         messages, self._received = self._received, []
         if messages and self.peer is not None:
             self.owner.on_messages(self.peer.node_id, messages)
@@ -206,7 +210,10 @@ class PeerConnection(Protocol):
                 self._send_proof(self.owner.secret.for_dialling(self.dialled))
 
     def _objection(self, hello: Hello) -> HelloRefused | None:
-        """Check the version and the means of authentication, but not the cluster."""
+        """Return a refusal if the peer's protocol version, certificate or use of a secret is wrong.
+
+        Whether the peer belongs to this cluster is checked later, after authentication.
+        """
         if common_version(hello) is None:
             newest = max(hello.version, hello.newest)
             return HelloRefused(
@@ -249,12 +256,13 @@ class PeerConnection(Protocol):
             self._refuse(HelloRefused("secret", "its peer secret differs from this node's"))
 
     def _authenticated(self, hello: Hello) -> None:
-        """Check the content of the hello, which is now authenticated."""
+        """Check an authenticated hello's contents, and continue the handshake if they are valid."""
         refusal = self.owner.check(hello)
         if refusal is not None:
             self._refuse(refusal)
             return
-        # Before the confirmation, because it would replace the right connection to that node.
+        # If this address led to the wrong node, hang up before confirming.  Once confirmed, this
+        # connection would replace the proper one that this node has to that peer.
         if self.dialled is not None and self.owner.is_misled(self.dialled, hello):
             self.close()
             return
@@ -270,7 +278,7 @@ class PeerConnection(Protocol):
             self._send_proof(self._proven)
 
     def _on_confirmation(self, frame: bytes) -> None:
-        """Process the first frame of messages of the dialling side, or its refusal."""
+        """Handle the handshake's last frame: the dialling side's first messages, or its refusal."""
         assert self.peer is not None
         try:
             answer = decode_hello(frame)
@@ -293,7 +301,7 @@ class PeerConnection(Protocol):
         self.owner.ready(self, hello)
 
     def _refuse(self, refusal: HelloRefused) -> None:
-        """Send the reason, ignore all further data, and close the connection."""
+        """Send ``refusal`` to the peer, ignore any further data, and close the connection."""
         self.refusal = refusal
         self._send_greeting(refusal)
         self._closed = True
@@ -310,10 +318,11 @@ class PeerConnection(Protocol):
     # -- sending ---------------------------------------------------------------------------------
 
     def send(self, messages: Sequence[PeerMessage]) -> bool:
-        """Send ``messages``; False if some were dropped because too much data is waiting.
+        """Send ``messages``.  Return False if any were dropped, e.g. because the outbox is full.
 
-        Large lists are split before they are encoded, so the waiting data exceeds its limit by at
-        most one message or one buffer, and dropped messages take no memory.
+        A large list is split before it is encoded.  The outbox therefore exceeds its limit by at
+        most one message or one buffer, and no memory is spent on encoding messages that are then
+        dropped.
         """
         limits = self.owner.limits
         half = len(messages) // 2
@@ -349,12 +358,15 @@ class PeerConnection(Protocol):
 
 
 def _entry_bytes(messages: Sequence[PeerMessage]) -> int:
-    """Return the size of the entries in ``messages``.  Other large messages are sent alone."""
+    """Return the total size of the log entries in ``messages``.
+
+    Only Appends are counted, because other large messages are always sent one at a time.
+    """
     return sum([data_size(each.entries) for each in messages if type(each) is Append])
 
 
 def _set_socket_options(transport: Any) -> None:
-    """Send small frames at once, and let the kernel detect a peer that is gone."""
+    """Disable Nagle's algorithm, and have the kernel detect a dead peer."""
     if hasattr(transport, "setTcpNoDelay"):
         transport.setTcpNoDelay(True)
         transport.setTcpKeepAlive(True)

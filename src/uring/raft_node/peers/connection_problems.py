@@ -1,4 +1,4 @@
-"""The recent problems of connections with other nodes, for the log and for /status."""
+"""Tracks recent problems with peer connections, for the log and for /status."""
 
 from __future__ import annotations
 
@@ -9,38 +9,40 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 RECENT_SECONDS = 30.0
-"""A problem that persists occurs again at each attempt to connect, so older ones are solved."""
+"""How long a problem is shown after it last occurred.  A persistent problem recurs at every
+connection attempt, so an older one has been resolved."""
 PROBLEMS_MAX = 64
-"""The number of problems that are kept, because any program that connects can cause more."""
+"""The maximum number of problems kept.  Any program that connects can cause new ones."""
 LOG_AGAIN_SECONDS = 600.0
-"""The interval at which the same problem with the same address is logged again."""
+"""The minimum time before the same problem with the same address is logged again."""
 LOGGED_MAX = 1000
-"""The number of different problems that are logged within that interval."""
+"""The maximum number of distinct problems logged within LOG_AGAIN_SECONDS."""
 
 _TEXTS = {
     "closed": "connection with {where} closed: {reason}",
     "refused": "{where} cannot be reached, still retrying: {reason}",
     "unreachable": "{where} cannot be reached, still retrying: {reason}",
 }
-"""The log messages by code; those of other codes say which side has refused the other."""
+"""Log message formats by problem code.  Other codes use one that says which side refused."""
 
 
 @define
 class ConnectionProblems:
-    """The last problem of each kind with each address."""
+    """The most recent connection problem for each address and problem code."""
 
     clock: IReactorTime
     log: Logger
     _found: dict[tuple[str, str], tuple[float, dict[str, Any]]] = field(factory=dict, init=False)
-    """The time and the description of each problem, by address and code, oldest first."""
+    """Maps (address, code) to the problem's time and description, oldest first."""
     _logged: dict[tuple[str, str, str], float] = field(factory=dict, init=False)
-    """The time when each problem was logged."""
+    """When each distinct problem was last logged, for rate limiting."""
 
     def report(self, where: str, code: str, reason: str, by: str = "here", node: int = 0) -> None:
-        """Record and log a problem; ``by`` is "there" if the other side has refused this node.
+        """Record a problem with the address ``where``, and log it unless it was logged recently.
 
-        Codes are those of HelloRefused, and "refused" (no process listens at the address),
-        "unreachable", "tls" and "closed".  ``node`` is 0 if the other node is unknown.
+        ``code`` is a HelloRefused code, or "refused" (nothing listens at the address),
+        "unreachable", "tls" or "closed".  ``by`` is "there" if the peer refused this node, and
+        otherwise "here".  ``node`` is the peer's ID, or 0 if it is unknown.
         """
         self._found.pop((where, code), None)
         if len(self._found) >= PROBLEMS_MAX:
@@ -48,7 +50,8 @@ class ConnectionProblems:
         now = self.clock.seconds()
         problem = {"address": where, "node": node or None, "code": code, "by": by, "reason": reason}
         self._found[where, code] = (now, problem)
-        # After a problem with TLS is fixed, there is often another one.
+        # Treat each TLS reason as a distinct problem, so that it is logged immediately.  Fixing one
+        # TLS problem often reveals the next.
         subject = {"tls": reason}.get(code, by)
         if self._is_new(where, code, subject, now):
             text = _TEXTS.get(code, "connection with {where} refused {by}: {reason}")
@@ -67,12 +70,12 @@ class ConnectionProblems:
         return True
 
     def solved(self, *addresses: str) -> None:
-        """Remove the problems with ``addresses``, because they are connected."""
+        """Forget the problems with ``addresses``, after a connection to them has succeeded."""
         self._found = {key: each for key, each in self._found.items() if key[0] not in addresses}
         self._logged = {key: at for key, at in self._logged.items() if key[0] not in addresses}
 
     def to_json(self) -> list[dict[str, Any]]:
-        """Return the recent problems; ``age`` is in seconds."""
+        """Return the recent problems as JSON-serializable dicts, with ``age`` in seconds."""
         now = self.clock.seconds()
         return [
             {**problem, "age": round(now - at, 3)}

@@ -1,4 +1,4 @@
-"""Frames with a length prefix (four bytes, big-endian), and the limits of connections."""
+"""Length-prefixed framing (four bytes, big-endian), and the limits for peer connections."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HEAD_BYTES = _LENGTH.size
 
 @frozen(kw_only=True)
 class PeerLimits:
-    """The limits of connections between nodes, and of the port that they share with clients.
+    """Limits for connections between nodes, and for the port that they share with clients.
 
     Sizes are in bytes, times in seconds.
     """
@@ -45,7 +45,7 @@ class FrameError(ValueError):
 
 
 def encode_frame(payload: bytes, limit: int) -> bytes:
-    """Return ``payload`` after its length.  Raises FrameError."""
+    """Return ``payload`` prefixed with its length.  Raises :exc:`FrameError`."""
     _check(len(payload), limit)
     return _LENGTH.pack(len(payload)) + payload
 
@@ -57,26 +57,29 @@ def _check(length: int, limit: int) -> None:
 
 @define
 class FrameDecoder:
-    """Splits a stream into frames.
+    """Splits a byte stream into frames.
 
-    A frame that is too large is refused when its length arrives, before any of it is buffered.  The
-    received pieces are joined only when the frame is complete, so each byte is copied once.
+    An oversized frame is rejected as soon as its length prefix arrives, without waiting for its
+    body.  Received pieces are joined only when a frame is complete, so each byte is copied once.
     """
 
     limit: int
-    """The maximum size of a frame; it can change between two frames."""
+    """The maximum frame size in bytes.  It may be changed between frames."""
     _pieces: list[bytes] = field(factory=list, init=False)
     _held: int = field(default=0, init=False)
     _wanted: int = field(default=HEAD_BYTES, init=False)
-    """The number of bytes at which the next frame can be complete."""
+    """How many bytes must be buffered before it is worth parsing again."""
 
     @property
     def is_empty(self) -> bool:
-        """True if no part of the next frame has arrived."""
+        """Whether no partial frame is buffered."""
         return self._held == 0
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yield the frames that ``data`` completes; consume all of them.  Raises FrameError."""
+        """Buffer ``data`` and yield each frame that is now complete.
+
+        The caller must exhaust the iterator.  Raises :exc:`FrameError`.
+        """
         self._pieces.append(data)
         self._held += len(data)
         if self._held < self._wanted:

@@ -1,4 +1,4 @@
-"""The first messages on a connection between nodes: identity, cluster and protocol version."""
+"""The handshake messages between nodes, which state identity, cluster and protocol version."""
 
 from __future__ import annotations
 
@@ -10,15 +10,16 @@ from msgspec import Meta, Struct
 from uring.raft_node.raft.encoding import DecodeError
 
 MAGIC = b"URING/1\n"
-"""The first bytes of a connection between nodes; no HTTP request starts with them."""
+"""The first bytes of every connection between nodes.  No HTTP request starts with them, so peers
+and clients can share a port."""
 
 OLDEST, NEWEST = 1, 1
-"""The supported versions of the protocol between nodes, which use the newest common version.  A new
-version is supported beside the previous one for at least one release, so that nodes can be upgraded
-one by one."""
+"""The range of supported peer protocol versions.  Two nodes use the newest version that both
+support.  To allow rolling upgrades, a new version must be supported alongside the previous one for
+at least one release."""
 
 HELLO_BYTES_MAX = 4096
-"""The size of a frame before the other side is authenticated."""
+"""The maximum size of a frame in bytes until the peer is authenticated."""
 
 _Version = Annotated[int, Meta(ge=0, le=255)]
 _Id = Annotated[int, Meta(ge=1, le=2**63 - 1)]
@@ -28,14 +29,17 @@ _UuidOrNone = Annotated[bytes, Meta(max_length=16)]
 
 
 class Hello(Struct, frozen=True, array_like=True, tag="H"):
-    """The identity of a node.  New fields are added at the end; older programs ignore them.
+    """A node's identity, sent when it connects.  Add new fields last; older releases ignore them.
 
-    ``version`` and ``newest`` are the oldest and the newest supported version of the protocol
-    (``newest`` can be 0 if they are equal); ``cluster_version`` is the highest one that the sender
-    supports.  ``cluster_id`` is empty on a node that was never added;
-    ``instance_id`` identifies the data directory; ``address`` is the "host:port" of the sender;
-    ``applied`` its applied index; ``nonce`` is empty without a shared secret; ``bootstraps`` is set
-    while the sender may create a cluster (see :mod:`uring.raft_node.members.bootstrap`).
+    - ``version`` and ``newest`` are the oldest and newest protocol versions that the sender
+      supports.  ``newest`` can be 0 if they are equal.
+    - ``cluster_id`` is empty if the sender has never been added to a cluster.
+    - ``instance_id`` identifies the sender's data directory.
+    - ``address`` is the sender's "host:port", and ``applied`` is its applied index.
+    - ``nonce`` is empty unless the sender has a shared secret.
+    - ``cluster_version`` is the highest cluster version that the sender supports.
+    - ``bootstraps`` is set while the sender may create a new cluster (see
+      :mod:`uring.raft_node.members.bootstrap`).
     """
 
     version: _Version
@@ -51,9 +55,9 @@ class Hello(Struct, frozen=True, array_like=True, tag="H"):
 
 
 class HelloRefused(Struct, frozen=True, array_like=True, tag="R"):
-    """The reason why the sender closes the connection.
+    """A handshake refusal, sent just before the connection is closed.
 
-    ``code`` is one of "version", "level", "certificate", "secret", "cluster", "id", "instance",
+    ``code`` is one of "version", "level", "certificate", "secret", "cluster", "id", "instance" or
     "self".
     """
 
@@ -68,7 +72,7 @@ class Proof(Struct, frozen=True, array_like=True, tag="P"):
 
 
 Greeting: TypeAlias = Hello | HelloRefused | Proof
-"""The messages before a connection is accepted."""
+"""Any message that can be sent during the handshake."""
 
 
 def common_version(hello: Hello) -> int | None:
@@ -86,7 +90,7 @@ def encode_hello(hello: Greeting) -> bytes:
 
 
 def decode_hello(payload: bytes) -> Greeting:
-    """Decode the result of :func:`encode_hello`.  Raises only DecodeError."""
+    """Decode a payload made by :func:`encode_hello`.  Any bad input raises :exc:`DecodeError`."""
     try:
         hello: Greeting = _DECODER.decode(payload)
     except (msgspec.MsgspecError, ValueError, RecursionError) as problem:

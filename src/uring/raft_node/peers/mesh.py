@@ -1,8 +1,9 @@
-"""The connections of a node with all other members.
+"""The mesh of connections between this node and all other members.
 
-Every node dials every member and sends its messages over that connection.  While it cannot dial a
-member, it uses the connection that the member has dialled.  So there are usually two connections
-between two nodes.
+Every node dials every other member and sends its messages over that outgoing connection, so two
+nodes usually have two connections.  While a node has no outgoing connection to a member, it sends
+over the member's incoming one.  A node also dials *seeds*: addresses that it was given in addition
+to the membership, for example to find a cluster to join.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ def _ignore(*arguments: object) -> None:
 
 
 class ConnectionFactory(Factory):
-    """Builds the accepted connections, or those that are dialled at one address."""
+    """Builds outgoing connections to the address ``dialled``, or incoming ones if it is None."""
 
     noisy = False
 
@@ -57,9 +58,9 @@ class ConnectionFactory(Factory):
 class Mesh:
     clock: IReactorTime
     me: Callable[[], Hello]
-    """Returns the hello of this node."""
+    """Returns this node's current hello (handshake message)."""
     check: Callable[[Hello], HelloRefused | None]
-    """Returns the reason to refuse the sender of a hello, or None."""
+    """Validates a peer's hello, and returns the reason to refuse the peer or None."""
     connect: Callable[[str], IStreamClientEndpoint]
     random: Random
     tls: PeerTls | None = None
@@ -71,24 +72,24 @@ class Mesh:
     on_up: Callable[[int], None] = _ignore
     on_down: Callable[[int], None] = _ignore
     on_refused: Callable[[int], None] = _ignore
-    """Called if no process listens at the address of a member that is not connected."""
+    """Called with a disconnected member's ID when its address refuses TCP connections."""
     on_answer: Callable[[str, Hello | HelloRefused | Failure], None] = _ignore
-    """Called with the result of each attempt to connect to an address."""
+    """Called with the address and the outcome of each outgoing connection attempt."""
     on_replaced: Callable[[], None] = _ignore
-    """Called if a member refuses this node because its id belongs to another data directory."""
+    """Called when a member refuses this node because its ID belongs to another data directory."""
     factory: ConnectionFactory = field(init=False)
-    """The factory for the listening port."""
+    """The factory for incoming connections."""
     node_id: int = field(init=False)
     _problems: ConnectionProblems = field(init=False)
     _connections: set[PeerConnection] = field(factory=set, init=False)
     _ready: dict[int, list[PeerConnection]] = field(factory=dict, init=False)
-    """The accepted connections of each node, dialled ones first."""
+    """The connections that have completed the handshake, by node ID.  Outgoing ones come first."""
     _diallers: dict[str, Dialler] = field(factory=dict, init=False)
     _seeds: dict[str, int] = field(factory=dict, init=False)
-    """The ID of the node that belongs at each address; 0 if any node will do."""
+    """Maps each seed address to the node ID expected there, or to 0 if any node will do."""
     _members: dict[int, str] = field(factory=dict, init=False)
     _own_addresses: set[str] = field(factory=set, init=False)
-    """Addresses at which this node has connected to itself."""
+    """Addresses that turned out to lead to this node itself, and are not dialled."""
     _met_itself: bool = field(default=False, init=False)
     _running: bool = field(default=False, init=False)
     _sweeping: IDelayedCall | None = field(default=None, init=False)
@@ -100,13 +101,13 @@ class Mesh:
         self.node_id = self.me().node_id
 
     def start(self) -> None:
-        """Start to dial the members and the seeds."""
+        """Start dialling the members and the seeds."""
         self._running = True
         self._sweep()
         self._update_diallers()
 
     def stop(self) -> Deferred[None]:
-        """Close all connections; the result fires when the last one is closed."""
+        """Close all connections.  The returned Deferred fires when the last one is closed."""
         self._running = False
         if self._sweeping is not None:
             self._sweeping.cancel()
@@ -132,7 +133,8 @@ class Mesh:
         for connection in list(self._connections):
             connection.check_deadline(now)
         if self._own_addresses and not self._ready:
-            # A name may lead to several nodes, and next time to another one.
+            # No peer is connected, so retry the addresses that led to this node itself.  A host
+            # name can resolve to several nodes, and may reach a different one next time.
             self._own_addresses.clear()
             self._update_diallers()
         self._sweeping = self.clock.callLater(SWEEP_SECONDS, self._sweep)
@@ -140,7 +142,7 @@ class Mesh:
     # -- members and messages --------------------------------------------------------------------
 
     def set_members(self, members: Mapping[int, str]) -> None:
-        """Dial these members (id -> "host:port"), and no other nodes except the seeds."""
+        """Set the members to dial (node ID -> "host:port").  Seeds are dialled as well."""
         self._members = {
             node_id: address
             for node_id, address in members.items()
@@ -149,7 +151,7 @@ class Mesh:
         self._update_diallers()
 
     def add_seed(self, address: str, node_id: int = 0) -> None:
-        """Dial the node ``node_id`` at ``address``, or without an ID whichever node is there."""
+        """Also dial ``address``, expecting the node ``node_id`` there, or any node if that is 0."""
         self._seeds[address] = node_id
         self._update_diallers()
 
@@ -176,21 +178,21 @@ class Mesh:
         return set(self._ready)
 
     def problems(self) -> list[dict[str, Any]]:
-        """Return the recent reasons why nodes are not connected, for JSON."""
+        """Return recent connection problems as JSON-serializable dicts."""
         return self._problems.to_json()
 
     def send(self, to: int, messages: Sequence[PeerMessage]) -> bool:
-        """Send messages; False if they were dropped."""
+        """Send ``messages`` to the node ``to``.  Return False if any of them were dropped."""
         connections = self._ready.get(to)
         return connections is not None and connections[0].send(messages)
 
     def renew(self, peer: int) -> None:
-        """Close the connections of ``peer``; new ones start with new hellos."""
+        """Close the connections to ``peer``, so that reconnecting exchanges fresh hellos."""
         for connection in list(self._ready.get(peer, ())):
             connection.close()
 
     def renew_all(self, but: int = 0) -> None:
-        """Close all connections, including incomplete ones, except those of the node ``but``."""
+        """Close all connections, even those in mid-handshake, except to the node ``but``."""
         for connection in list(self._connections):
             if connection.claims is None or connection.claims.node_id != but:
                 connection.close()
@@ -198,7 +200,7 @@ class Mesh:
     # -- callbacks of connections ----------------------------------------------------------------
 
     def may_accept(self, host: str | None) -> bool:
-        """Tell whether the limits allow another incoming connection from ``host``."""
+        """Return whether the limits on unauthenticated connections allow one more from ``host``."""
         strangers = [
             each.where for each in self._connections if not each.is_ready and each.dialled is None
         ]
@@ -209,10 +211,11 @@ class Mesh:
         )
 
     def is_misled(self, address: str, hello: Hello) -> bool:
-        """Tell whether the address of one node has led to another node, and report it.
+        """Return whether dialling ``address`` reached the wrong node, and if so report that.
 
-        After containers have restarted, a name may still have an IP address that now belongs to
-        another of them.  It must be looked up again until it leads to its own node.
+        After containers restart, a host name can still resolve to an IP address that now belongs to
+        a different node.  The caller must then drop the connection, so that the name is resolved
+        again until it reaches the right node.
         """
         members = (node_id for node_id, each in self._members.items() if each == address)
         expected = next(members, self._seeds.get(address, 0))
@@ -226,11 +229,12 @@ class Mesh:
         self._connections.add(connection)
 
     def ready(self, connection: PeerConnection, hello: Hello) -> None:
-        """Use a connection, because both sides have accepted each other."""
+        """Start using a connection whose handshake has completed."""
         connections = self._ready.setdefault(hello.node_id, [])
         for old in list(connections):
-            # If a node connects again, its previous connection is half open or about to close.  A
-            # node with another data directory replaces the previous one.
+            # Close the connections that this one supersedes.  If the peer has dialled again, its
+            # previous incoming connection is half-open or about to close.  If the peer has a
+            # different data directory, it has replaced the node on the old connections.
             is_again = connection.dialled is None and old.dialled is None
             if is_again or (old.peer and old.peer.instance_id != hello.instance_id):
                 connections.remove(old)
@@ -260,10 +264,10 @@ class Mesh:
         self._check_all_closed()
 
     def _dial_again(self) -> None:
-        """Dial all addresses whose connection is closed, unless they lead to a connected node.
+        """Redial each address whose connection has closed, unless its node is already dialled.
 
-        A node accepts only one connection of this node.  So if two addresses led to it, and both
-        were always dialled again, their connections would replace each other without end.
+        A peer keeps only one incoming connection from this node.  If two addresses led to the same
+        peer and both were always redialled, the two connections would evict each other forever.
         """
         for dialler in self._diallers.values():
             last = dialler.connection
@@ -289,18 +293,21 @@ class Mesh:
         self.on_down(hello.node_id)
         dialler = self._diallers.get(hello.address)
         if dialler is not None:
-            # If no process listens there any more, a new leader can be elected sooner.
+            # Redial immediately.  A refused connection shows that the peer's process is gone, and
+            # if it was the leader, a new one can then be elected sooner.
             dialler.retry_now()
 
     def refused(self, connection: PeerConnection, refusal: HelloRefused, by_peer: bool) -> None:
         if refusal.code == "self":
-            # Both ends are this node.  The accepting end finds that out first; a refusal by the
-            # other side alone could come from any program.
+            # The refusal says that this node has dialled itself.  The accepting end notices that
+            # first and sets _met_itself.  The dialling end believes the refusal only if that flag
+            # is set, because any program could send it.
             if not by_peer:
                 self._met_itself = True
             elif connection.dialled is not None and self.is_misled(connection.dialled, self.me()):
                 connection.refusal = None
-                connection.claims = self.me()  # this is no answer
+                # This reached the wrong node, so keep closed() from passing it to on_answer.
+                connection.claims = self.me()
             elif connection.dialled is not None and self._met_itself:
                 self._own_addresses.add(connection.dialled)
                 self.on_answer(connection.dialled, refusal)
@@ -319,7 +326,7 @@ class Mesh:
         )
 
     def failed(self, connection: PeerConnection, code: str, reason: str) -> None:
-        """Report that TLS has failed ("tls"), or that the other side broke the protocol."""
+        """Report that a connection failed because of TLS (``code`` "tls") or a protocol error."""
         if connection.is_ready:
             text = "connection with {where} closed: {reason}"
             self.log.warn(text, where=connection.where, reason=reason)
@@ -327,7 +334,7 @@ class Mesh:
             self._problems.report(connection.where, code, reason)
 
     def unreachable(self, address: str, failure: Failure) -> None:
-        """Report that no connection to ``address`` was possible."""
+        """Report that an attempt to connect to ``address`` has failed."""
         is_refused = bool(failure.check(error.ConnectionRefusedError))
         code = "refused" if is_refused else "unreachable"
         self._problems.report(address, code, failure.getErrorMessage())

@@ -1,21 +1,24 @@
-"""The messages between nodes that are not part of Raft (see :mod:`uring.raft_node.raft.messages`).
+"""Messages between nodes, other than Raft's own (see :mod:`uring.raft_node.raft.messages`).
 
-The modules of the sender and of the handler are in :mod:`uring.raft_node`:
+:mod:`uring.raft_node.peer_events` routes each message to one of these modules in
+:mod:`uring.raft_node`:
 
-==============  =================================  =============================================
-message         sender                             handler
-==============  =================================  =============================================
-Forward         any node: node                     leader: node
-ForwardRefused  leader: node, serving              sender of the Forward or ReadIndex: node
-AdminRequest    any node: membership               leader: membership
-AdminReply      leader: membership, serving        sender of the AdminRequest: membership
-Announce        any node: membership               leader: membership
-SnapshotChunk   leader: snapshot_transfer          follower: snapshot_transfer
-SnapshotAck     follower: snapshot_transfer        leader: snapshot_transfer
-Report          any node: health                   any node: health
-LeaseTime...    any node, leader: time_to_live     leader, any node: time_to_live
-Renewal...      any node, leader: renewals         leader, any node: renewals
-==============  =================================  =============================================
+================  =========================  =========================
+message           direction                  handled in
+================  =========================  =========================
+Forward           any node to the leader     requests.proposer
+ForwardRefused    the leader to any node     requests.proposer
+AdminRequest      any node to the leader     members.membership
+AdminReply        the leader to any node     members.membership
+Announce          any node to the leader     members.admission
+SnapshotChunk     the leader to a follower   snapshot_transfer
+SnapshotAck       a follower to the leader   snapshot_transfer
+Report            between any two nodes      monitoring.health_reports
+LeaseTimeRequest  any node to the leader     requests.lease_ttl
+LeaseTimeReply    the leader to any node     requests.lease_ttl
+RenewalRequest    any node to the leader     requests.lease_renewals
+RenewalReply      the leader to any node     requests.lease_renewals
+================  =========================  =========================
 """
 
 from __future__ import annotations
@@ -31,16 +34,16 @@ class _Addressed(Struct, frozen=True, kw_only=True):
 
 
 class Forward(_Addressed, frozen=True, kw_only=True):
-    """A batch of commands for the leader to propose; ``sequence`` identifies it at the sender."""
+    """A batch of commands for the leader to propose.  ``sequence`` is the sender's batch number."""
 
     sequence: int
     batch: bytes
 
 
 class ForwardRefused(_Addressed, frozen=True, kw_only=True):
-    """The leader has not proposed a batch, or if ``sequence`` is 0, not processed a read index.
+    """The leader's refusal of the Forward numbered ``sequence``, or of a ReadIndex if that is 0.
 
-    ``code`` is that of the error in :mod:`uring.errors`.
+    ``code`` is an error code from :mod:`uring.errors`.
     """
 
     sequence: int
@@ -49,11 +52,11 @@ class ForwardRefused(_Addressed, frozen=True, kw_only=True):
 
 
 class AdminRequest(_Addressed, frozen=True, kw_only=True):
-    """A requested membership change; it is repeated until the change is complete.
+    """A request to the leader for a membership change, resent until the change is complete.
 
-    ``age`` is the time in microseconds since the client's request.  ``confirm`` asks for an
-    AdminReply also if the change succeeds.  The last two fields are those of the client's call, if
-    it has a stamp.
+    ``age`` is the time since the client's request, in microseconds.  ``confirm`` asks for an
+    AdminReply on success as well as on failure.  ``idempotency_key`` and ``stamp`` are copied from
+    the client's call if it has a stamp, so that the leader can recognize a retry.
     """
 
     action: str
@@ -66,9 +69,9 @@ class AdminRequest(_Addressed, frozen=True, kw_only=True):
 
 
 class AdminReply(_Addressed, frozen=True, kw_only=True):
-    """The result of a membership change.
+    """The leader's response to an AdminRequest.
 
-    ``code`` is that of the error in :mod:`uring.errors`, or empty if the change is in force.
+    ``code`` is an error code from :mod:`uring.errors`, or empty if the change has taken effect.
     """
 
     action: str
@@ -78,7 +81,7 @@ class AdminReply(_Addressed, frozen=True, kw_only=True):
 
 
 class Announce(_Addressed, frozen=True, kw_only=True):
-    """The address of a node that has connected to the sender."""
+    """Tells the leader the address and instance ID of a node that has connected to the sender."""
 
     node_id: int
     address: str
@@ -86,14 +89,14 @@ class Announce(_Addressed, frozen=True, kw_only=True):
 
 
 class SnapshotChunk(_Addressed, frozen=True, kw_only=True):
-    """A part of the snapshot at log ``index``, sent by the leader of ``term``.
+    """A chunk of the snapshot at log index ``index``, sent by the leader of ``term``.
 
-    ``position`` is where it starts (empty for the first chunk).  ``header`` is the message of the
-    core.  The last chunk also has the totals of the snapshot: ``count`` records, ``length`` bytes
-    and their ``digest``.
+    ``position`` is the key at which the chunk starts, or empty for the first chunk.  ``header`` is
+    the Raft core's encoded InstallSnapshot message.  The last chunk also has the snapshot's totals
+    for verification: ``count`` records, ``length`` bytes and their ``digest``.
 
-    A large chunk is sent in parts, if the follower accepts them.  ``data`` then begins at
-    ``offset`` in the chunk, and ``more`` tells whether another part follows.
+    A large chunk is split over several messages if the follower supports that.  ``offset`` is then
+    the position of ``data`` within the chunk, and ``more`` is set on all parts but the last.
     """
 
     term: int
@@ -110,10 +113,11 @@ class SnapshotChunk(_Addressed, frozen=True, kw_only=True):
 
 
 class SnapshotAck(_Addressed, frozen=True, kw_only=True):
-    """``status`` is "next" (send the chunk at ``position``), "done" or "refused".
+    """A follower's response to a SnapshotChunk.
 
-    ``offset`` is the number of bytes of that chunk that the follower has.  ``accepts_parts`` is
-    False if it runs uring 0.1, which needs each chunk in one message.
+    ``status`` is "next" (send the chunk at ``position``), "done" or "refused".  ``offset`` is how
+    many bytes of that chunk the follower already has.  ``accepts_parts`` is False if the follower
+    runs uring 0.1, which needs each chunk in a single message.
     """
 
     index: int
@@ -125,13 +129,17 @@ class SnapshotAck(_Addressed, frozen=True, kw_only=True):
 
 
 class Report(_Addressed, frozen=True, kw_only=True):
-    """The sender's clock and health (``body``, see ``monitoring/health_reports.py``).
+    """A node's periodic report of its clock and health to another node.
 
-    ``stamp`` is the time at the sender, ``echo`` the last stamp that it received from the receiver,
-    and ``held`` the time since then, all in microseconds: each side can calculate the round trip.
-    ``is_member`` is False if the sender is a member and the receiver is not, as of the applied
-    index in ``body``.  ``has_watches`` tells the leader that the sender needs new entries at once.
-    ``seen_applied`` is the highest applied index that the receiver's data directory has reported.
+    - ``body`` is the encoded health (see ``monitoring/health_reports.py``).
+    - ``stamp`` is the sender's time, ``echo`` is the last ``stamp`` it got from the receiver, and
+      ``held`` is how long ago it got that.  All are in microseconds.  Together they let each side
+      calculate the round-trip time.
+    - ``is_member`` is False if the sender is a member but the receiver is not, as of the applied
+      index in ``body``.
+    - ``has_watches`` tells the leader that the sender needs new entries without delay.
+    - ``seen_applied`` is the highest applied index that the sender has seen the receiver report
+      from its current data directory.
     """
 
     stamp: int
@@ -144,14 +152,20 @@ class Report(_Addressed, frozen=True, kw_only=True):
 
 
 class LeaseTimeRequest(_Addressed, frozen=True, kw_only=True):
-    """A question for the remaining time of a lease, whose ID has 8 bytes.  Cluster version 3."""
+    """Asks the leader for a lease's remaining time.  Requires cluster version 3.
+
+    ``lease`` is the lease's ID as 8 bytes.
+    """
 
     number: int
     lease: bytes
 
 
 class LeaseTimeReply(_Addressed, frozen=True, kw_only=True):
-    """The answer to the request ``number``.  A new leader may not measure the lease yet."""
+    """The response to the LeaseTimeRequest with the same ``number``.
+
+    ``is_measured`` is False if the leader is new and has not started the lease's timer yet.
+    """
 
     number: int
     lease: bytes
@@ -160,10 +174,11 @@ class LeaseTimeReply(_Addressed, frozen=True, kw_only=True):
 
 
 class RenewalRequest(_Addressed, frozen=True, kw_only=True):
-    """Leases for the leader to renew.  Cluster version 4.
+    """Asks the leader to renew leases.  Requires cluster version 4.
 
-    ``tokens`` is the revision of the tokens that the renewals were checked against.  If they
-    ``can_wait``, the leader confirms them at its next tick, together with those of other nodes.
+    ``round`` identifies the request.  ``tokens`` is the revision of the access tokens that the
+    sender authorized the renewals against.  If ``can_wait`` is set, the leader confirms the
+    renewals at its next tick, batched with those from other nodes.
     """
 
     round: bytes
@@ -173,7 +188,11 @@ class RenewalRequest(_Addressed, frozen=True, kw_only=True):
 
 
 class RenewalReply(_Addressed, frozen=True, kw_only=True):
-    """The length of each lease of a request, 0 if it was not renewed; empty if none was."""
+    """The response to the RenewalRequest with the same ``round``.
+
+    ``ttls_ms`` has each requested lease's TTL, or 0 for a lease that was not renewed.  It is empty
+    if the leader refused the whole request.
+    """
 
     round: bytes
     ttls_ms: tuple[int, ...]

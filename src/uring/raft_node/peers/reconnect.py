@@ -1,4 +1,4 @@
-"""Connecting to one address again and again, with growing random pauses."""
+"""Reconnecting to a peer's address, with exponential backoff and jitter."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ RETRY_FACTOR = 1.7
 
 @define(eq=False)
 class Dialler:
-    """Keeps one address connected until it is stopped."""
+    """Connects to one address, and keeps retrying until :meth:`stop` is called."""
 
     clock: IReactorTime
     random: Random
@@ -37,7 +37,8 @@ class Dialler:
     def dial(self) -> None:
         """Try to connect now."""
         self._waiting = None
-        # An invalid address raises an exception, which is handled like a failed attempt.
+        # connect() raises for an invalid address. maybeDeferred() turns that into an ordinary
+        # failed attempt.
         self._connecting = maybeDeferred(self.connect)
         self._connecting.addCallbacks(self._connected, self._failed)
 
@@ -56,7 +57,7 @@ class Dialler:
         self.retry()
 
     def retry(self) -> None:
-        """Try again after a pause, which grows until :meth:`reset` is called."""
+        """Schedule another attempt.  The delay grows with each retry until :meth:`reset`."""
         self.connection = None
         if self._stopped or self._waiting is not None:
             return
@@ -65,11 +66,11 @@ class Dialler:
         self._waiting = self.clock.callLater(pause * self.random.uniform(0.5, 1.0), self.dial)
 
     def reset(self) -> None:
-        """Start again with short pauses, because the other side has accepted a connection."""
+        """Reset the backoff.  Call this when the peer has accepted a connection."""
         self._attempts = 0
 
     def retry_now(self) -> None:
-        """Skip the current pause, if there is one."""
+        """If a retry is scheduled, make it immediately and reset the backoff."""
         if self._waiting is not None:
             self._waiting.cancel()
             self._attempts = 0

@@ -1,12 +1,13 @@
-"""Authentication of nodes by a shared secret, which is never sent.
+"""Challenge-response authentication between nodes that share a secret.  The secret is never sent.
 
-Both hellos contain a nonce.  First the dialling side sends its proof, then the accepting side, so
-that an attacker who connects receives nothing to test secrets against.  A proof is an HMAC-SHA-256
-of the side and of both hellos (nonces, ids, cluster, protocol version and addresses).  A recorded
-proof is therefore valid on no other connection, and a reflected one is that of the wrong side.
+Each side's hello contains a nonce.  Each side then sends a *proof*: an HMAC-SHA-256 of its role
+(dialling or accepting) and of both hellos, which have the nonces, IDs, cluster, protocol version
+and addresses.  A proof therefore cannot be replayed on another connection, or reflected back to its
+sender.  The dialling side goes first, so that an attacker who connects gets nothing to test guessed
+secrets against.
 
-The messages that follow are neither encrypted nor protected: an attacker who can modify packets can
-take over the connection after the proofs.  Use TLS in networks where that is possible.
+Messages after the handshake are neither encrypted nor authenticated, so an attacker who can modify
+packets can hijack the connection.  Use TLS on networks where that is possible.
 """
 
 from __future__ import annotations
@@ -34,13 +35,14 @@ class Secret:
 
     _key: bytes = field(repr=False)
     _earlier: Secret | None = None
-    """The secret that earlier releases took from the same file or variable, if it differs."""
+    """The secret as earlier releases read it from the same file or variable, if that differs.  They
+    use the raw value, without decoding it or removing quotes."""
     _refused_at: set[str] = field(factory=set, init=False, eq=False)
-    """The addresses at which the next attempt uses the earlier secret."""
+    """The addresses that refused the current secret, where ``_earlier`` is tried next."""
 
     @classmethod
     def in_file(cls, content: bytes) -> Secret:
-        """Return the secret in a file, which is a text in any usual form, or random bytes."""
+        """Return the secret in a file's ``content``: text in any common encoding, or raw bytes."""
         key = raw = content.strip()
         with suppress(InputError):
             key = decode(content, "").encode().strip()
@@ -48,7 +50,7 @@ class Secret:
 
     @classmethod
     def in_variable(cls, value: str) -> Secret:
-        """Return the secret in an environment variable, which may have quotes around it."""
+        """Return the secret in an environment variable's ``value``, without surrounding quotes."""
         return cls._with_fallback(unquote(value).encode(), value.encode())
 
     @classmethod
@@ -63,23 +65,27 @@ class Secret:
             )
 
     def for_dialling(self, address: str) -> Secret:
-        """Return the secret to try at ``address``, where an earlier release may run."""
+        """Return the secret to use when dialling ``address``.
+
+        If the current secret was refused there, the peer may run an earlier release, so try the
+        secret in the form that such a release uses.
+        """
         return self._earlier if self._earlier and address in self._refused_at else self
 
     def refused_at(self, address: str) -> None:
-        """Let the next attempt at ``address`` use the other secret."""
+        """After a refusal, switch between the current and the earlier secret for ``address``."""
         self._refused_at.symmetric_difference_update({address})
 
     def nonce(self) -> bytes:
         return os.urandom(NONCE_BYTES)
 
     def prove(self, side: Side, dialled: bytes, accepted: bytes) -> bytes:
-        """Return the proof of one side of a connection, given the encoded hellos of both."""
+        """Return the proof that ``side`` sends, given both sides' encoded hellos."""
         hellos = hashlib.sha256(dialled).digest() + hashlib.sha256(accepted).digest()
         return hmac.digest(self._key, b"uring/1 " + side.encode() + b"\0" + hellos, "sha256")
 
     def proven_by(self, proof: bytes, side: Side, dialled: bytes, accepted: bytes) -> Secret | None:
-        """Return the secret that was used for a proof, this one or the earlier one; else None."""
+        """Return the secret (current or earlier) that ``proof`` was made with, or None."""
         if hmac.compare_digest(proof, self.prove(side, dialled, accepted)):
             return self
         return self._earlier and self._earlier.proven_by(proof, side, dialled, accepted)

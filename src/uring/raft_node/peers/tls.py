@@ -1,8 +1,9 @@
-"""TLS between nodes, with a certificate for each node, and for clients.
+"""TLS for connections between nodes and for connections from clients.
 
-Nodes authenticate each other with certificates of the cluster's authority.  The certificate of node
-7 has the DNS name ``node-7.uring`` among its alternative names, and a hello is accepted only with
-the certificate of its node id.  Files can be reloaded; after an error, the old ones stay in use.
+Nodes authenticate each other with certificates signed by the cluster's certificate authority (CA).
+A certificate is tied to a node ID: node 7 needs the DNS name ``node-7.uring`` among its subject
+alternative names, or its hello is refused.  Certificate files can be reloaded at run time.  If a
+reload fails, the previous certificates stay in use.
 """
 
 from __future__ import annotations
@@ -46,24 +47,26 @@ _log = Logger(namespace="uring.tls")
 
 @frozen
 class Files:
-    """The paths of a certificate, its key and the trusted authorities."""
+    """The paths of the PEM files for a certificate, its private key and the trusted CAs."""
 
     certificate: str
-    """The certificate, and optionally its intermediate certificates."""
+    """The path of the certificate, optionally followed by intermediate certificates."""
     key: str
     chain: str | None = None
-    """Further intermediate certificates."""
+    """The path of a file with additional intermediate certificates."""
     authorities: str | None = None
-    """The trusted authorities; None requests no certificate of the other side."""
+    """The path of the trusted CA certificates.  If None, the other side needs no certificate."""
 
     def load(self) -> SSL.Context:
-        """Read all files.  Raises ValueError with the name of the invalid file."""
+        """Build a TLS context from the files.  Raises ValueError, naming the invalid file."""
         context = SSL.Context(SSL.TLS_METHOD)
         context.set_min_proto_version(SSL.TLS1_2_VERSION)
-        # Each connection authenticates again: a session could outlive its certificate.
+        # Disable session resumption, so that every connection is authenticated again.  A resumed
+        # session could outlive its certificate.
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
-        context.set_session_id(b"uring")  # without it, an attempt to resume fails the handshake
+        # Without a session ID context, a client's attempt to resume would fail the handshake.
+        context.set_session_id(b"uring")
         own, *chain = self.certificates()
         _read(self.certificate, lambda pem: context.use_certificate(own))
         for extra in chain:
@@ -76,7 +79,7 @@ class Files:
         _read(self.key, lambda pem: context.use_privatekey(key))
         store = context.get_cert_store()
         assert store is not None
-        # An intermediate authority can be trusted without its root, as in Go and in the clients.
+        # Allow trusting an intermediate CA without its root, as Go and uring's clients do.
         store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
         for authority in self.trusted():
             store.add_cert(crypto.X509.from_cryptography(authority))
@@ -87,28 +90,31 @@ class Files:
         return list(filter(None, (self.certificate, self.key, self.chain, self.authorities)))
 
     def certificates(self) -> list[x509.Certificate]:
-        """Return the certificate, and then its intermediate ones.  Raises ValueError."""
+        """Return the certificate, followed by its intermediate certificates.  Raises ValueError."""
         files = filter(None, (self.certificate, self.chain))
         return [each for file in files for each in _read(file, _certificates)]
 
     def expiries(self) -> dict[str, float]:
-        """Return when each file stops working, in seconds since 1970.  Raises ValueError."""
+        """Return the expiry of the certificate file and the CA file, as Unix times by path.
+
+        Raises ValueError.
+        """
         chain = self.certificates()
         trusted = self.trusted()
         ends = {self.certificate: min(each.not_valid_after_utc for each in chain)}
         if self.authorities is not None:
-            # The file may keep an authority that is no longer used.
+            # The CA file may still list a retired CA, so prefer the CAs that issued this chain.
             issuers = {each.issuer for each in chain}
             used = [each for each in trusted if each.subject in issuers] or trusted
             ends[self.authorities] = max(each.not_valid_after_utc for each in used)
         return {os.path.abspath(expand(file)): end.timestamp() for file, end in ends.items()}
 
     def trusted(self) -> list[x509.Certificate]:
-        """Return the certificates of the authorities.  Raises ValueError."""
+        """Return the trusted CA certificates.  Raises ValueError."""
         return [] if self.authorities is None else _read(self.authorities, _certificates)
 
     def own(self) -> x509.Certificate:
-        """Return the certificate.  Raises ValueError if it is not valid now."""
+        """Return this node's certificate.  Raises ValueError if it is expired or not yet valid."""
         (own, *_) = _read(self.certificate, _certificates)
         now = datetime.now(UTC)
         if not own.not_valid_before_utc <= now <= own.not_valid_after_utc:
@@ -126,7 +132,7 @@ class Files:
 
 
 def _read(path: str, parse: Callable[[bytes], Any]) -> Any:
-    """Return what ``parse`` makes of a file; errors become a ValueError with its name."""
+    """Read the file at ``path`` and ``parse`` it.  Errors become a ValueError naming the file."""
     pem = read_pem(path)
     try:
         return parse(pem)
@@ -143,7 +149,7 @@ def _certificates(pem: bytes) -> list[x509.Certificate]:
 
 def _private_key(pem: bytes) -> Any:
     try:
-        # The check of an RSA key would stop the node for a tenth of a second at each renewal.
+        # Skip validation: for an RSA key it would block the node for about 0.1 s on every reload.
         return load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
     except TypeError:
         raise ValueError("the key is encrypted; decrypt it with `openssl pkey`") from None
@@ -152,7 +158,7 @@ def _private_key(pem: bytes) -> Any:
 
 
 def _reason(error: BaseException | None) -> str:
-    """Return the message of OpenSSL without the names of its libraries."""
+    """Return an error's message, leaving out the names of OpenSSL's libraries and functions."""
     if isinstance(error, SSL.Error) and error.args and isinstance(error.args[0], list):
         reasons = [str(each[2]) for each in error.args[0] if each[2]]
         return ", ".join(reasons) or "no reason given"
@@ -162,21 +168,21 @@ def _reason(error: BaseException | None) -> str:
 @implementer(IOpenSSLClientConnectionCreator, IOpenSSLServerConnectionCreator)
 @define(eq=False)
 class PeerTls:
-    """TLS between nodes: both sides must have a certificate.  Raises ValueError."""
+    """Mutual TLS between nodes.  Creating it raises ValueError if the files are unusable."""
 
     node_id: int
     files: Files
     is_checked: bool = True
-    """Whether the node's own certificate must be valid; tests also use invalid ones."""
+    """Whether to validate this node's own certificate.  Tests disable it to use invalid ones."""
     expiries: dict[str, float] = field(init=False)
-    """See :meth:`Files.expiries`."""
+    """When the certificate files expire, as Unix times by path (see :meth:`Files.expiries`)."""
     _context: SSL.Context = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.reload()
 
     def reload(self) -> None:
-        """Read the files again, for new connections.  After a ValueError nothing has changed."""
+        """Reload the files for future connections.  On ValueError, the old ones stay in use."""
         context = self.files.load()
         if self.is_checked:
             self._check(context)
@@ -184,7 +190,7 @@ class PeerTls:
         self._context = context
 
     def _check(self, context: SSL.Context) -> None:
-        """Raise ValueError for a certificate that other nodes would reject."""
+        """Raise ValueError if other nodes would reject this node's certificate."""
         names = host_names(self.files.own())
         if node_name(self.node_id) not in names:
             raise ValueError(
@@ -204,10 +210,10 @@ class PeerTls:
             ) from None
 
     def clientConnectionForTLS(self, protocol: Any) -> SSL.Connection:
-        """Return the TLS state of a connection.
+        """Return the OpenSSL connection object for a new peer connection.
 
-        If this node rejects the certificate of the other side, the state gets an attribute
-        ``certificate_problem`` with the reason.
+        If the peer's certificate fails verification, the reason is stored in the object's
+        ``certificate_problem`` attribute.
         """
 
         def verify(connection: Any, shown: Any, number: int, depth: int, is_good: int) -> bool:
@@ -224,7 +230,7 @@ class PeerTls:
     serverConnectionForTLS = clientConnectionForTLS
 
     def objection(self, transport: Any, node_id: int) -> str | None:
-        """Return the reason if the other side has no certificate for ``node_id``, or None."""
+        """Return an error text if the peer's certificate is not for ``node_id``, otherwise None."""
         shown = transport.getPeerCertificate()
         names = [] if shown is None else host_names(shown.to_cryptography())
         if node_name(node_id) in names:
@@ -235,7 +241,7 @@ class PeerTls:
 
     @staticmethod
     def failure_of(reason: Failure) -> str | None:
-        """Return the problem if a connection was closed because of TLS, or None."""
+        """Return an explanation if a TLS error closed the connection, otherwise None."""
         if not reason.check(SSL.Error):
             return None
         text = _reason(reason.value)
@@ -254,9 +260,9 @@ class PeerTls:
 class _ClientConnection(SSL.Connection):
     @cached_property
     def client_name(self) -> str | None:
-        """The name in the client's certificate, None without a certificate.
+        """The name in the client's certificate, or None if the client sent no certificate.
 
-        Read it only after the handshake, which fails unless the certificate is valid.
+        Read this only after the handshake, which is what verifies the certificate.
         """
         shown = self.get_peer_certificate(as_cryptography=True)
         return None if shown is None else client_name(shown) or ""
@@ -265,34 +271,35 @@ class _ClientConnection(SSL.Connection):
 @implementer(IOpenSSLServerConnectionCreator)
 @define(eq=False)
 class ClientTls:
-    """TLS for clients.  Raises ValueError.
+    """TLS for connections from clients.  Creating it raises ValueError if the files are unusable.
 
-    If the files have authorities, clients need a certificate of one of them.  The handle of the
-    transport then has its name in the attribute ``client_name``.
+    If ``files`` includes CAs, clients must present a certificate signed by one of them.  The name
+    in that certificate is then available as ``client_name`` on the transport's handle.
     """
 
     files: Files
     protocols: tuple[bytes, ...] = (b"http/1.1",)
-    """The protocols that a client can choose (ALPN), the preferred one first."""
+    """The ALPN protocols that a client can choose from, in order of preference."""
     is_certificate_optional: bool = False
-    """Whether a client without any certificate passes the handshake."""
+    """Whether the handshake succeeds for a client that sends no certificate."""
     names: frozenset[str] = field(init=False)
-    """The host names in the certificate."""
+    """The host names and IP addresses that the server's certificate is valid for."""
     expiries: dict[str, float] = field(init=False)
-    """See :meth:`Files.expiries`."""
+    """When the certificate files expire, as Unix times by path (see :meth:`Files.expiries`)."""
     _context: SSL.Context = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.reload()
 
     def reload(self) -> None:
-        """Read the files again, for new connections.  After a ValueError nothing has changed."""
+        """Reload the files for future connections.  On ValueError, the old ones stay in use."""
         context = self.files.load()
         self.names = frozenset(host_names(self.files.own()))
         if self.files.authorities is not None:
             required = 0 if self.is_certificate_optional else SSL.VERIFY_FAIL_IF_NO_PEER_CERT
             context.set_verify(SSL.VERIFY_PEER | required)
-            for authority in self.files.trusted():  # browsers choose their certificate by these
+            # Browsers use this list of CAs to choose a client certificate.
+            for authority in self.files.trusted():
                 context.add_client_ca(authority)
         context.set_alpn_select_callback(self._select_protocol)
         self.expiries = self.files.expiries()

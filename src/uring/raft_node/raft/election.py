@@ -164,7 +164,7 @@ def on_vote_response(state: State, message: VoteResponse) -> None:
     state.votes.setdefault(message.from_, not message.reject)
     result = state.config.vote_result(state.votes)
     if result is VoteResult.LOST:
-        # Keep the current term: a PreVote's ``message.term`` may be one this node never entered.
+        # Keep the current term: a PreVote's message.term may be one this node never entered.
         become_follower(state, state.term, NOBODY)
     elif result is VoteResult.WON:
         if message.pre:

@@ -166,9 +166,7 @@ class RawNode:
         step.step(self._state, TransferLeader(to=self._state.id, from_=node))
 
     def step_down(self) -> None:
-        """Give up leadership and become a follower in the same term.  Do nothing on a
-        non-leader.
-        """
+        """If this node is the leader, make it a follower in the same term."""
         if self._state.role is Role.LEADER:
             election.become_follower(self._state, self._state.term, NOBODY)
 

@@ -50,9 +50,7 @@ class ReadQueue:
     def acknowledge(
         self, node: int, context: bytes, config: Configuration
     ) -> list[tuple[ReadIndex, int]]:
-        """Record a heartbeat response; remove and return the reads that a majority has
-        confirmed.
-        """
+        """Record a heartbeat response, and dequeue the reads that a majority has confirmed."""
         if len(context) != _POSITION_BYTES or not self._waiting:
             return []
         position = int.from_bytes(context)

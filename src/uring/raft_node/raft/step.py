@@ -194,7 +194,7 @@ def _on_lower_term(state: State, message: AnyMessage) -> None:
         )
     elif isinstance(message, Vote) and message.pre:
         # Reject the PreVote explicitly, so that the sender learns the current term.  If it were
-        # ignored, the sender could stay stuck in its old term.
+        # ignored, a sender with a shorter log could stay stuck in its old term.
         election.reject_vote(state, message)
 
 

@@ -35,9 +35,7 @@ class Storage(Protocol):
         """
 
     def term(self, index: int) -> int:
-        """Return the term of the entry at ``index``, which can be as low as
-        ``first_index() - 1``.
-        """
+        """Return the term at ``index``, which can be as low as ``first_index() - 1``."""
 
     def first_index(self) -> int:
         """Return the index of the first entry (1 for an empty log)."""

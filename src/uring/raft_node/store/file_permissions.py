@@ -1,6 +1,4 @@
-"""File permissions that keep a data directory, with all its keys and values, private to
-its owner.
-"""
+"""File permissions that keep a data directory's keys and values private to its owner."""
 
 from __future__ import annotations
 

@@ -269,9 +269,7 @@ class LogStore:
             raise ValueError("entries are not consecutive")
 
     def show(self, position: Position, record: Record, entries: Sequence[Entry]) -> None:
-        """Make a written journal record visible to readers.  ``entries`` are its decoded
-        entries.
-        """
+        """Make a written journal record, with its decoded ``entries``, visible to readers."""
         self.journal.add(position, record, self.term(record.first - 1) if entries else 0)
         self.hard_state = record.hard_state
         if entries:

@@ -80,9 +80,7 @@ def _align(at: int) -> int:
 
 
 def _read_header(data: bytes, at: int) -> tuple[int, int, int] | None:
-    """Return the type, start and end of the fragment at ``at``, or None if its header is
-    invalid.
-    """
+    """Return the type, start and end of the fragment at ``at``, or None if it is invalid."""
     at = _align(at)
     if at + HEADER.size > len(data):
         return None

@@ -106,9 +106,7 @@ class _SortedChanges:
             self._hide(run_start, stop)
 
     def _next_hidden(self, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
-        """Return the first hidden range that overlaps ``start`` to ``stop``, or ``(stop,
-        stop)``.
-        """
+        """Return the first hidden range within the given one, or ``(stop, stop)`` if none."""
         if self._hidden:
             for each in self._hidden.islice(max(0, self._hidden.bisect_right(start) - 1)):
                 if each >= stop:

@@ -117,9 +117,7 @@ class Pending:
             self._overlay = None
 
     def clear(self) -> None:
-        """Discard all changes, and mark sealed generations as written so that no thread writes
-        them.
-        """
+        """Discard all changes, including sealed ones that a thread was going to write."""
         for generation in self.writing:
             generation.written = True
         self.writing.clear()

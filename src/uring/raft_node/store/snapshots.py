@@ -78,8 +78,9 @@ class _Tally:
     _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
 
     def add(self, records: bytes, count: int) -> None:
-        """Count and hash a batch of records.  Hashing them singly would release the GIL
-        each time.
+        """Count and hash a batch of records.
+
+        Hashing them one by one would release the GIL for each record.
         """
         self.count += count
         self.length += len(records)
@@ -160,8 +161,9 @@ class SnapshotReader(StateView):
         return b"".join(records), None if is_last else following
 
     def _items(self, start: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the records from ``start`` on, holding the view's locks until the iterator is
-        dropped.
+        """Yield the records from ``start`` on.
+
+        The view's locks are held until the iterator is exhausted or dropped.
         """
         replaced = self._replaced.items()
         added = [(key, value) for key, value in replaced if key >= start and value is not None]
@@ -250,9 +252,7 @@ class SnapshotWriter:
         self.finished = True
 
     def complete(self, identity: Identity, checkpoint: Checkpoint) -> None:
-        """Add this node's own metadata to the new database, which is then ready to be
-        swapped in.
-        """
+        """Add this node's own metadata to the new database, so that it can be swapped in."""
         with self._health:
             db = self._open()
             complete(db, identity, checkpoint, self.place)
@@ -330,7 +330,7 @@ def repair(directory: Path) -> None:
     # power cut could undo them after new log entries have been written that depend on them.
     sync_directory(directory)
     if state.exists():
-        # Remove it first: opening the database may need the disk space.
+        # Remove the leftover db.new now: opening the database may need the disk space.
         shutil.rmtree(new, ignore_errors=True)
         return
     if new.exists() and _is_complete(new):

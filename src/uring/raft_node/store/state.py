@@ -185,7 +185,7 @@ class StateStore:
         reading = self.database.reading
         cached = self.cache.records.get
         stored = partial(iterate_state, reading, with_values=with_values, cached=cached)
-        # Installing a snapshot would clear the pending changes.
+        # Hold the gate, because installing a snapshot clears the pending changes.
         with self.database.gate, self.health:
             return self._pending.overlay().iterate(stored, start, stop)
 
@@ -266,8 +266,9 @@ class StateStore:
         return list(self._pending.writing)
 
     def write_all(self) -> None:
-        """Write all pending changes to LevelDB in the calling thread.  Raises
-        :exc:`StoreFailed`.
+        """Write all pending changes to LevelDB in the calling thread.
+
+        Raises :exc:`StoreFailed`.
         """
         if self._pending.writing or not self._pending.current.is_empty:
             job = self.write()
@@ -410,9 +411,7 @@ class StateStore:
         return Job(write, lambda: self.log.restart(checkpoint))
 
     def _install(self) -> None:
-        """Swap in the new database.  This runs in a disk thread and blocks reads for
-        about 20 ms.
-        """
+        """Swap in the new database, in a disk thread.  This blocks reads for about 20 ms."""
         self.health.check()
         with self._writer.closed(), self.health:
             self._installations += 1

@@ -31,9 +31,7 @@ class StateView:
     """Held during each read, so that :meth:`close` cannot release the LevelDB snapshot."""
 
     def hold(self) -> None:
-        """Take the LevelDB snapshot that this view reads.  The caller must hold
-        ``Database.gate``.
-        """
+        """Take this view's LevelDB snapshot.  The caller must hold ``Database.gate``."""
         if not self._is_closed:
             self._source = self._database.snapshot()
         self._write_pending = lambda: None  # drop the reference to the pending changes
