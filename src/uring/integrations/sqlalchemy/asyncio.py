@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING, Any, Generic, Literal, Self, TypeVar, Unpack, overload
@@ -27,7 +27,7 @@ from uring.integrations.sql.item_service import AssignmentOptions
 from uring.integrations.sql.job_options import HandlerOptions, ScheduleOptions
 from uring.integrations.sql.outbox_table import Backlog
 from uring.integrations.sqlalchemy.asyncio_items import AsyncAssignmentSet, AsyncOwnedItem
-from uring.integrations.sqlalchemy.backend import AsyncSessionBackend
+from uring.integrations.sqlalchemy.backend import AsyncSessionBackend, in_greenlet
 from uring.integrations.sqlalchemy.core import Core
 from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import STORED, Jobs
@@ -174,15 +174,8 @@ class AsyncDatabase:
         :param witness: If True, a small helper process releases the lock as soon as this process
             dies.
         """
-        block = ExitStack()
-        locked = self._core.lock(session, name, wait, ttl, witness)
-        lock = await greenlet_spawn(block.enter_context, locked)
-        try:
+        async with in_greenlet(self._core.lock(session, name, wait, ttl, witness)) as lock:
             yield lock
-        except BaseException as error:
-            await greenlet_spawn(block.__exit__, type(error), error, error.__traceback__)
-            raise
-        await greenlet_spawn(block.close)
 
     async def backlog(self) -> Backlog:
         """Report the committed changes of timers and items that have not reached the cluster yet.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Generic, TypeAlias, Unpack, overload
 
@@ -14,6 +14,7 @@ from uring.client.partitions.owner_lookup import Owner
 from uring.client.values import Data
 from uring.integrations.sql.item_service import ItemHandlerOptions
 from uring.integrations.sql.owned_items import BaseOwnedItem, LocalItem
+from uring.integrations.sqlalchemy.backend import in_greenlet
 from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import STORED
 
@@ -45,14 +46,8 @@ class AsyncOwnedItem(BaseOwnedItem[Data]):
         Raises LockLost, and commits nothing, if the item is lost or a later owner has committed.
         The next owner's transactions wait for this one, so keep it short.
         """
-        block = ExitStack()
-        session = await greenlet_spawn(block.enter_context, self._items.transaction(self._item))
-        try:
+        async with in_greenlet(self._items.transaction(self._item)) as session:
             yield session
-        except BaseException as error:
-            await greenlet_spawn(block.__exit__, type(error), error, error.__traceback__)
-            raise
-        await greenlet_spawn(block.close)
 
 
 class AsyncAssignmentSet(Generic[Data]):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
@@ -19,7 +19,7 @@ from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
 from uring.integrations.sqlalchemy.binds import bind_arguments, connection_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
-from uring.integrations.sqlalchemy.scopes import FlaskApplication
+from uring.integrations.sqlalchemy.scopes import FlaskApplication, removing_scoped_session
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
 if TYPE_CHECKING:
@@ -165,6 +165,11 @@ class SessionBackend(Backend):
     def finish_job(self, result: Any) -> Any:
         return result
 
+    def call_without_session(self, function: Callable[[Any], Any], argument: Any) -> Any:
+        """Call a user's function, and remove any scoped session that it has opened."""
+        with self.flask.context(), removing_scoped_session(self.given_sessions, self.wait):
+            return self.finish_job(function(argument))
+
     def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
         """Return a version of ``function``, which uses sessions, that any thread can call."""
         return function
@@ -228,3 +233,16 @@ class AsyncSessionBackend(SessionBackend):
     def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
         loop = asyncio.get_running_loop()
         return lambda: asyncio.run_coroutine_threadsafe(greenlet_spawn(function), loop).result()
+
+
+@asynccontextmanager
+async def in_greenlet(manager: AbstractContextManager[T]) -> AsyncIterator[T]:
+    """Enter and exit a blocking context manager without blocking the event loop."""
+    block = ExitStack()
+    value = await greenlet_spawn(block.enter_context, manager)
+    try:
+        yield value
+    except BaseException as error:
+        await greenlet_spawn(block.__exit__, type(error), error, error.__traceback__)
+        raise
+    await greenlet_spawn(block.close)

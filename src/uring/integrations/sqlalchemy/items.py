@@ -25,7 +25,7 @@ from uring.integrations.sql.owned_items import LocalItem, fenced_transaction
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
 from uring.integrations.sqlalchemy.jobs import STORED
-from uring.integrations.sqlalchemy.scopes import as_scoped_session, removing_scoped_session
+from uring.integrations.sqlalchemy.scopes import as_scoped_session
 
 
 @frozen
@@ -95,9 +95,7 @@ class Items:
         return self._call(handler, LocalItem(name, found.data))
 
     def _call(self, handler: Handler, item: Any) -> Any:
-        backend = self.core.backend
-        with backend.flask.context(), removing_scoped_session(backend.given_sessions, backend.wait):
-            return backend.finish_job(handler.function(self.present(item, self)))
+        return self.core.backend.call_without_session(handler.function, self.present(item, self))
 
     @contextmanager
     def transaction(self, item: Any) -> Iterator[Any]:

@@ -32,7 +32,7 @@ from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_s
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
-from uring.integrations.sqlalchemy.scopes import as_scoped_session, removing_scoped_session
+from uring.integrations.sqlalchemy.scopes import as_scoped_session
 
 F = TypeVar("F", bound=Callable[..., Any])
 STORED: Any = object()
@@ -104,14 +104,11 @@ class Jobs:
         """Start claiming runs of ``job`` in this process, and return its schedule or timer set."""
         service = job.make_service()
         as_job = self.core.backend.as_job
-        options = with_limit_caller(job.start_options, as_job(self._call_without_session))
+        options = with_limit_caller(
+            job.start_options, as_job(self.core.backend.call_without_session)
+        )
         service.start(as_job(partial(self._call, job)), **options)
         return service
-
-    def _call_without_session(self, function: Callable[[Any], Any], argument: Any) -> Any:
-        backend = self.core.backend
-        with backend.flask.context(), removing_scoped_session(backend.given_sessions, backend.wait):
-            return backend.finish_job(function(argument))
 
     def run_job(
         self,
@@ -152,7 +149,7 @@ class Jobs:
             return self._call_atomically(job, run, is_local)
         if job.is_handler and not is_local and skip_if_superseded(run, [self._outbox_reader]):
             return None
-        return self._call_without_session(job.function, run)
+        return self.core.backend.call_without_session(job.function, run)
 
     def _call_atomically(self, job: Job, run: Any, is_local: bool) -> Any:
         backend = self.core.backend
