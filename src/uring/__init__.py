@@ -1,7 +1,8 @@
-"""uring: a coordination service for Python programs, replicated by Raft.
+"""uring: timers, schedules and locks for Python programs, replicated by Raft.
 
-It provides locks, elections, schedules, watched settings and partitions of work.  Programs use
-:mod:`uring.client`.
+uring decides which process does a piece of work, and when.  It also provides leader election, rate
+limits, work distribution and live settings.  Programs use :mod:`uring.client`, or
+:mod:`uring.integrations` to commit jobs with their Django or SQLAlchemy transactions.
 """
 
 __version__ = "0.6.0"
