@@ -89,14 +89,14 @@ def overview() -> Drawing:
     it.text(630, 306, "uring works while two of the three nodes run")
     for place, (program, use) in enumerate(
         (
-            ("web server", "read and watch the settings"),
-            ("worker", "get a part of the work"),
-            ("worker", "lock a file"),
-            ("scheduler", "elect a leader"),
+            (("web server", "saves an order"), "set a timer, committed with the order"),
+            (("worker", "sends the reminder"), "claim the timer when it is due"),
+            (("worker", "writes the nightly report"), "claim one run of a schedule"),
+            (("any program",), "locks, rate limits, partitions, settings"),
         )
     ):
         y = 40 + 64 * place
-        it.box(30, y, 180, 48, "client", program)
+        it.box(30, y, 180, 48, "client", *program)
         it.arrow((210, y + 24), (480, y + 24), words=use, both=True)
     it.box(500, 54, 260, 56, "core", "node 1", "leader")
     it.box(500, 132, 260, 56, "core", "node 2", "follower with a full copy")
@@ -107,43 +107,47 @@ def overview() -> Drawing:
 
 
 def packages() -> Drawing:
-    """The packages of a node, and what they pass to each other."""
-    it = Drawing("The packages of uring", 800, 610)
-    it.box(20, 14, 760, 48, "client", "client, cli", "also etcd's clients, browsers and curl")
-    it.arrow((250, 62), (250, 104), words="requests")
-    it.arrow((550, 104), (550, 62), words="responses, changes")
-    it.box(20, 106, 760, 48, "client", "api", "REST, WebSocket, etcd's API, dashboard")
+    """The top-level packages, and what they pass to each other."""
+    it = Drawing("The packages of uring", 800, 640)
     for x, words in (
-        (20, ("partitions", "the owners of", "partitions")),
-        (148, ("ring", "plans and", "hand-offs")),
-        (276, ("recipes", "keys of locks", "and schedules")),
-        (540, ("diagnosis", "what is wrong,", "and what to do")),
-        (668, ("auth", "tokens and", "permissions")),
+        (20, ("integrations", "Django, SQLAlchemy, Celery")),
+        (280, ("testing", "temporary nodes, pytest plugin")),
+        (540, ("cli", "the uring command")),
     ):
-        it.box(x, 186, 112, 66, "plain", *words)
-        it.arrow((x + 56, 154), (x + 56, 184))
-    it.arrow((76, 252), (76, 294), words="transactions")
-    it.arrow((204, 252), (204, 294))
-    it.arrow((404, 154), (404, 294))
-    it.text(412, 216, "commands,", "start")
-    it.text(412, 232, "queries, watches", "start")
-    it.box(20, 296, 760, 48, "node", "engine", "the interface, which has two implementations")
-    it.arrow((320, 344), (320, 384))
-    it.box(20, 386, 610, 48, "node", "node", "one Raft member")
-    it.arrow((716, 344), (716, 384))
-    it.box(652, 386, 128, 48, "node", "etcd_engine", "a client of etcd")
-    it.arrow((716, 434), (716, 474), both=True)
-    it.box(652, 476, 128, 76, "disk", "an etcd cluster")
+        it.box(x, 14, 240, 48, "client", *words)
+        it.arrow((x + 120, 62), (x + 120, 88))
+    it.box(20, 90, 760, 48, "client", "client", "timers, schedules, locks and keys; job workers")
+    it.arrow((140, 138), (140, 182), words="requests")
+    it.arrow((400, 184), (400, 140), words="responses, changes")
+    it.box(20, 184, 560, 48, "node", "server", "the daemon: REST, WebSocket, etcd's API, dashboard")
+    it.arrow((300, 232), (300, 268), words="decoded requests")
+    it.arrow((660, 138), (660, 268), words="etcd:// addresses")
+    it.box(20, 270, 760, 48, "node", "request_handlers", "validation, authorization and replies")
+    it.arrow((300, 318), (300, 358), words="commands, queries, watches")
+    it.arrow((700, 318), (700, 358), words="or")
+    it.box(20, 360, 560, 48, "node", "raft_node", "one Raft member")
+    it.box(620, 360, 160, 48, "node", "etcd_engine", "a client of etcd")
     for x, kind, words in (
-        (20, "core", ("raft", "elections,", "log replication")),
-        (144, "core", ("keyspace", "keys, leases,", "transactions")),
-        (268, "plain", ("watch", "changes", "for clients")),
-        (392, "disk", ("store", "log, state and", "history on disk")),
-        (516, "plain", ("peers", "connections", "between nodes")),
+        (20, "core", ("raft_node/raft", "elections, log replication")),
+        (212, "disk", ("raft_node/store", "log, state and history")),
+        (404, "plain", ("raft_node/peers", "links to other nodes")),
     ):
-        it.box(x, 476, 114, 76, kind, *words)
-        it.arrow((x + 57, 434), (x + 57, 474), both=True)
-    it.text(400, 586, "server creates these parts, and starts them in one reactor")
+        it.box(x, 444, 176, 48, kind, *words)
+        it.arrow((x + 88, 410), (x + 88, 442), both=True)
+    it.arrow((700, 410), (700, 442), both=True)
+    it.box(620, 444, 160, 48, "disk", "an etcd cluster")
+    it.text(400, 538, "shared by the packages above")
+    it.box(
+        20,
+        550,
+        500,
+        72,
+        "core",
+        "core",
+        "the keyspace, the rules of jobs and locks, partitions, the ring,",
+        "watches, tokens, diagnosis and the engine's interface",
+    )
+    it.box(540, 550, 240, 72, "plain", "utils", "event loops, connections,", "parsing of input")
     return it
 
 
@@ -163,9 +167,9 @@ def put() -> Drawing:
         it.lane(x, 48, 546)
     client, follower, leader, disk, other = lanes.values()
     it.arrow((client, 84), (follower, 84), words="PUT /kv/beep")
-    it.box(follower - 66, 96, 132, 40, "core", "node/requests", "adds it to a batch")
+    it.box(follower - 66, 96, 132, 40, "core", "raft_node", "adds it to a batch")
     it.arrow((follower, 166), (leader, 166), words="batch")
-    it.box(leader - 60, 178, 120, 40, "core", "raft", "appends an entry")
+    it.box(leader - 64, 178, 128, 40, "core", "raft_node/raft", "appends an entry")
     it.arrow((leader, 246), (disk, 246), words="write, sync")
     it.arrow((leader, 274), (follower, 274), words="entry, sent during the sync")
     it.arrow((leader, 292), (other, 292), words="entry")
@@ -174,7 +178,7 @@ def put() -> Drawing:
     it.arrow((disk, 356), (leader, 356), words="synced")
     it.box(leader - 80, 370, 160, 40, "core", "majority reached", "commit, apply")
     it.arrow((leader, 440), (follower, 440), words="commit index")
-    it.box(follower - 66, 452, 132, 40, "core", "keyspace", "applies the batch")
+    it.box(follower - 66, 452, 132, 40, "core", "core/keyspace", "applies the batch")
     it.arrow((follower, 520), (client, 520), words="201, revision 17")
     it.text(other - 4, 430, "a slow follower")
     it.text(other - 4, 446, "causes no delay")
