@@ -1,5 +1,5 @@
-"""The replicated state: keys with their values and history, leases, and transactions.
+"""The replicated state: keys, their values and history, leases, and transactions.
 
-Start with ``state_machine.py``, which applies the commands of the log.  All code here is
-deterministic, because every node runs it.
+Start with ``state_machine.py``, which applies the commands in the Raft log.  Every node runs this
+code on the same log and must reach the same state, so all of it is deterministic.
 """

@@ -1,17 +1,21 @@
-"""Which batches of each node have been applied, so that none is applied twice (thesis 6.3).
+"""Applies each node's command batches at most once (section 6.3 of the Raft thesis).
 
-A batch that is proposed again after a lost answer has the same sequence number.
+A node (the *proposer*) numbers its batches, and keeps the sequence number when it retries a batch.
+The numbering restarts with each *incarnation*, that is, each run of the node's process.  A batch is
+*settled* once it has been applied or its proposer has given up on it.  The *floor* is the lowest
+sequence number that is not settled.
 
-There is a record for each disk that a proposer ever had, because only the incarnations of one disk
-are in order; their upper bits name the disk.  A record contains the incarnation, the floor (all
-lower sequence numbers are settled: applied, or given up), and one bit for each number from the
-floor on that was applied.
+Incarnations can be ordered only if they used the same disk, which their upper bits identify.  The
+state therefore has one record for each disk that a proposer has ever used.  The record contains the
+incarnation, the floor, and a bitmap of the applied sequence numbers from the floor upwards.
 
-An entry that has used up its budget postpones its remaining commands.  The batches that its
-proposer has made before it knew of this are postponed as a whole, so that the commands keep their
-order.  The record under ``p`` has the incarnation and the number of the last postponed batch.
-From cluster version 4 on, a batch is also postponed if it has overtaken an earlier one, which the
-leader has refused or has never got.
+When a log entry exhausts its work budget, its remaining commands are *postponed*: the proposer must
+propose them again.  To keep commands in order, any batches that the proposer created before it
+learned of this are postponed too.  The record under ``p`` holds the incarnation and sequence number
+of the last postponed batch.
+
+From cluster version 4 on, a batch is also postponed if it overtakes an earlier batch that the
+leader rejected or never received.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ import struct
 from uring.core.keyspace.state import Transaction
 
 WINDOW = 1024
-"""Sequences told apart, from the floor on; a proposer must not have more under way."""
+"""The size of the bitmap of applied batches.  A proposer must not have more batches in flight."""
 
 IN_ORDER_VERSION = 4
 
@@ -34,10 +38,10 @@ _HEAD_BYTES = _HEAD.size
 def is_first_time(
     transaction: Transaction, proposer: int, incarnation: int, sequence: int, floor: int
 ) -> bool:
-    """Note a batch and return True, or return False if it must not be applied (again)."""
+    """Mark a batch as applied and return True, or return False if it is a duplicate or stale."""
     key = _KEY.pack(b"b", proposer, incarnation >> _INSTANCE_SHIFT)
     record = transaction.get(key)
-    if record == _HEAD.pack(incarnation, sequence):  # usually all batches arrive in order
+    if record == _HEAD.pack(incarnation, sequence):  # Fast path: batches usually arrive in order.
         transaction.put(key, _HEAD.pack(incarnation, sequence + 1))
         return True
     known = settled = applied = 0
@@ -50,10 +54,12 @@ def is_first_time(
         settled = applied = 0
     if sequence < settled or applied >> (sequence - settled) & 1:
         return False
-    # The batch itself is not settled before it is applied.
+    # Advance the floor, but never past this batch, whose bit has yet to be set.
     floor = max(settled, min(floor, sequence), sequence - WINDOW + 1)
     applied = applied >> (floor - settled) | 1 << (sequence - floor)
-    run = (~applied & (applied + 1)).bit_length() - 1  # ones at the low end: applied without a gap
+    # Count the trailing one bits: these batches were applied without a gap, so the floor can move
+    # past them.
+    run = (~applied & (applied + 1)).bit_length() - 1
     applied >>= run
     bits = applied.to_bytes((applied.bit_length() + 7) // 8, "big")
     transaction.put(key, _HEAD.pack(incarnation, floor + run) + bits)
@@ -61,13 +67,13 @@ def is_first_time(
 
 
 def has_overtaken(transaction: Transaction, proposer: int, incarnation: int, sequence: int) -> bool:
-    """Tell whether an earlier batch is not settled, after :func:`is_first_time` has noted this."""
+    """Return whether an earlier batch is still unsettled.  Call :func:`is_first_time` first."""
     record = transaction.get(_KEY.pack(b"b", proposer, incarnation >> _INSTANCE_SHIFT))
     return record is not None and _HEAD.unpack_from(record)[1] <= sequence
 
 
 def postpone(transaction: Transaction, proposer: int, incarnation: int, sequence: int) -> None:
-    """Note that commands of a batch were not applied, and will be proposed again."""
+    """Record that some of a batch's commands were not applied and will be proposed again."""
     key = _KEY.pack(b"p", proposer, incarnation >> _INSTANCE_SHIFT)
     transaction.put(key, max(_HEAD.pack(incarnation, sequence), transaction.get(key) or b""))
 
@@ -75,6 +81,6 @@ def postpone(transaction: Transaction, proposer: int, incarnation: int, sequence
 def follows_postponed(
     transaction: Transaction, proposer: int, incarnation: int, floor: int
 ) -> bool:
-    """Tell whether a batch with this floor was made while a postponed one was not settled."""
+    """Return whether a batch with this floor was created before a postponed batch was settled."""
     record = transaction.get(_KEY.pack(b"p", proposer, incarnation >> _INSTANCE_SHIFT))
     return record is not None and (incarnation, floor) <= _HEAD.unpack(record)

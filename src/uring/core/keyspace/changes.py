@@ -1,4 +1,4 @@
-"""Changes of keys, as watches get them and the history stores them."""
+"""Key change events, which are delivered to watches and stored in the history."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from uring.core.keyspace.records import KeyValue
 
 
 class Change(Struct, frozen=True, array_like=True, gc=False):
-    """A key was stored or deleted at ``revision``.
+    """An event that records that a key was stored or deleted at ``revision``.
 
-    All changes of a transaction have the same revision.
+    All changes made by one transaction have the same revision.
     """
 
     revision: int
     name: bytes
     new: bytes
-    """The record; empty if the key was deleted."""
+    """The key's record after the change, or empty if the key was deleted."""
     old: bytes
-    """The record before the change; empty if the key did not exist."""
+    """The key's record before the change, or empty if the key did not exist."""
     label: str = ""
-    """The label of the transaction."""
+    """The label of the transaction that made the change."""
 
     @property
     def kv(self) -> KeyValue | None:
@@ -40,7 +40,10 @@ class Change(Struct, frozen=True, array_like=True, gc=False):
 
 
 class FailedTxn(Struct, frozen=True):
-    """A compare-and-swap changed nothing.  This is reported, but not kept."""
+    """An event for a compare-and-swap that changed nothing.
+
+    It is delivered to watches, but not stored in the history.
+    """
 
     revision: int
     txn: Txn
@@ -60,15 +63,15 @@ _NIL = _ENCODER.encode(None)
 
 
 def encode(changes: Sequence[Change]) -> bytes:
-    """Return ``changes`` as the history stores them."""
+    """Encode ``changes`` for storage in the history."""
     return _ENCODER.encode(changes)
 
 
 @frozen
 class LargeEncoding:
-    """Stands for ``head + encode(changes)``, without a second copy of the values in memory.
+    """A lazy form of ``head + encode(changes)`` that avoids copying the values in memory.
 
-    For 32 MiB, the copy alone would keep the reactor for 0.1 s.
+    Copying 32 MiB would block the reactor for 0.1 s.
     """
 
     head: bytes
@@ -86,7 +89,7 @@ class LargeEncoding:
         return self.size
 
     def __iter__(self) -> Iterator[bytes]:
-        """Yield the encoding in pieces."""
+        """Yield the encoded bytes in chunks: the header, then one chunk for each change."""
         count = len(self.changes)
         yield self.head + _ENCODER.encode([None] * count).removesuffix(_NIL * count)
         yield from map(_ENCODER.encode, self.changes)
@@ -96,7 +99,7 @@ class LargeEncoding:
 
 
 def decode(data: bytes | memoryview | LargeEncoding) -> list[Change]:
-    """Return the changes that :func:`encode` was given.  Raises :exc:`ValueError`."""
+    """Decode the output of :func:`encode`.  Raise :exc:`ValueError` if the data is invalid."""
     if isinstance(data, LargeEncoding):
         return list(data.changes)
     try:

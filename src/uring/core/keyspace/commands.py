@@ -1,8 +1,8 @@
-"""Commands of the log, queries of the state, and their results.
+"""The commands stored in the Raft log, read-only queries, and their results.
 
-The names and the meaning are those of etcd's v3 API.  ``key`` is always a full name with its key
-space (see records.py).  A range consists of the keys from ``key`` up to ``end``, without ``end``;
-if ``end`` is empty, it is the one key.
+Names and semantics follow etcd's v3 API.  ``key`` always includes the key space prefix (see
+records.py).  A range covers the keys from ``key`` (inclusive) to ``end`` (exclusive).  If ``end``
+is empty, the range covers only ``key``.
 """
 
 from __future__ import annotations
@@ -15,24 +15,30 @@ from uring.core.keyspace.records import KeyValue
 
 KEEP_LEASE = -1
 CAS = "cas"
-"""The label of compare-and-swaps, by which watches tell them from other transactions."""
+"""The label that lets watches distinguish compare-and-swaps from other transactions."""
 ASSIGNMENT = "assignment"
-"""The label of transactions that assign partitions, which are accepted on a full disk, too."""
+"""The label of transactions that assign partitions.  They are accepted even if the disk is full."""
 IMPORT = "import"
-"""The label of transactions by which a client stores system keys; a full disk refuses them."""
+"""The label of transactions in which a client stores system keys.  They fail if the disk
+is full."""
 
 Target: TypeAlias = Literal["value", "version", "create", "mod", "lease"]
 Operator: TypeAlias = Literal["=", "!=", "<", ">"]
 
 
 class _Entry(Struct, frozen=True, array_like=True, forbid_unknown_fields=True, gc=False):
-    """A part of the log: a node that does not know a field must not apply half of a command."""
+    """The base class of everything that is stored in a log entry.
+
+    Unknown fields are rejected, because a node that ignored them would apply only part of a
+    command.
+    """
 
 
 class Put(_Entry, frozen=True, tag="P"):
-    """Store ``value`` under ``key``, attached to ``lease`` if that is not 0.
+    """Store ``value`` under ``key``, and attach the key to ``lease`` unless that is 0.
 
-    None keeps the present value, and KEEP_LEASE the present lease; the key must exist then.
+    A value of None keeps the key's current value, and KEEP_LEASE keeps its current lease.  In both
+    cases, the key must already exist.
     """
 
     key: bytes
@@ -51,33 +57,35 @@ class Range(_Entry, frozen=True, tag="R"):
     key: bytes
     end: bytes = b""
     limit: int = 0
-    """The highest number of keys in the result; 0 for no limit."""
+    """The maximum number of keys to return, or 0 for no limit."""
     size: int = 0
-    """After this many bytes no more keys are added to the result; 0 for the maximum."""
+    """The maximum size of the result in bytes, or 0 for the largest allowed size."""
     delimiter: bytes = b""
-    """One byte.  Keys that contain it after the prefix are replaced by their common folder.  The
-    range must be that of a prefix, or a part of it after ``key``."""
+    """A byte that separates path components, like "/".  Keys that contain it after the prefix are
+    grouped, and returned as one folder.  The range must cover a prefix, or the rest of a prefix
+    starting at ``key``."""
     prefix: int = 0
-    """The length of that prefix."""
+    """The length in bytes of the prefix that is listed with ``delimiter``."""
     sort: Literal["", "key", "value", "version", "create", "mod"] = ""
     descending: bool = False
     keys_only: bool = False
     count_only: bool = False
     count_all: bool = False
-    """Count also the keys that the limit leaves out, which takes longer."""
+    """Whether to also count the keys beyond the limit, which is slower."""
     create: tuple[int, int] = (0, 0)
-    """The lowest and highest create revision; 0 for any."""
+    """Return only keys whose create revision is in this (min, max) range. 0 means unbounded."""
     mod: tuple[int, int] = (0, 0)
-    """The lowest and highest mod revision; 0 for any."""
+    """Return only keys whose mod revision is in this (min, max) range. 0 means unbounded."""
     revision: int = 0
-    """Read the keys as they were at this revision; 0 for the present one.  Transactions that
-    change keys can read only the present one."""
+    """The revision to read at, or 0 for the current revision.  Transactions that change keys can
+    read only the current revision."""
 
 
 class Compare(_Entry, frozen=True):
-    """``target`` of every key in a range must stand in this relation to ``operand``.
+    """A condition that holds if ``target operator operand`` is true for every key in a range.
 
-    All numbers of a missing key are 0, and its value is unequal, but not "!=", to any operand.
+    For a missing key, all numeric targets are 0, and every comparison of its value fails, even
+    "!=".
     """
 
     key: bytes
@@ -88,10 +96,10 @@ class Compare(_Entry, frozen=True):
 
 
 class Txn(_Entry, frozen=True, tag="T"):
-    """Do ``then`` if all of ``compares`` hold, otherwise ``otherwise``.
+    """Run the ``then`` operations if all ``compares`` hold, or else the ``otherwise`` operations.
 
-    All changes have one revision.  Watches get ``label`` with them.  If a transaction with the
-    label CAS changes nothing, the watches that are up to date get a FailedTxn.
+    All changes share one revision, and are delivered to watches with ``label``.  If a transaction
+    labelled CAS changes nothing, up-to-date watches receive a FailedTxn.
     """
 
     compares: tuple[Compare, ...]
@@ -111,39 +119,41 @@ class Grant(_Entry, frozen=True, tag="G"):
 
 
 class GrantUnused(Grant, frozen=True, tag="U"):
-    """Create a lease, unless one with this ID has ended recently; the result is not alive then.
+    """Create a lease, unless a lease with the same ID recently expired or was revoked.
 
-    ``stamp`` is that of a :class:`Call`, or 0.  This needs cluster version 4.
+    In that case, the returned lease is not alive.  ``stamp`` is the stamp of a :class:`Call`, or 0.
+    Requires cluster version 4.
     """
 
     stamp: int = 0
 
 
 class KeepAlive(_Entry, frozen=True, tag="K"):
-    """Renew a lease for its whole time."""
+    """Renew a lease for its full TTL."""
 
     lease: int
 
 
 class Revoke(_Entry, frozen=True, tag="V"):
-    """End a lease and delete its keys."""
+    """Revoke a lease and delete its keys."""
 
     lease: int
 
 
 class RevokeWithin(Revoke, frozen=True, tag="W"):
-    """End a lease, unless it has a key that begins with none of ``prefixes``.
+    """Revoke a lease, but only if each of its keys starts with one of ``prefixes``.
 
-    This needs cluster version 2.
+    Requires cluster version 2.
     """
 
     prefixes: tuple[bytes, ...]
 
 
 class Expire(_Entry, frozen=True, tag="E"):
-    """End a lease whose time is over, unless the log has more than ``renewals`` renewals of it.
+    """Expire a lease whose TTL has elapsed, unless it has been renewed in the meantime.
 
-    Only the leader proposes this.  It has no effect from cluster version 4 on.
+    ``renewals`` is the lease's renewal count when the expiry was proposed.  Only the leader
+    proposes this command.  From cluster version 4 on, it has no effect: use ExpireInTerm.
     """
 
     lease: int
@@ -151,13 +161,13 @@ class Expire(_Entry, frozen=True, tag="E"):
 
 
 class ExpireInTerm(Expire, frozen=True, tag="F"):
-    """End a lease as Expire does, only in an entry of ``term``.  This needs cluster version 4."""
+    """Like Expire, but effective only in a log entry of ``term``.  Requires cluster version 4."""
 
     term: int
 
 
 class Compact(_Entry, frozen=True, tag="C"):
-    """Forget the history before ``revision``, which itself can still be read."""
+    """Discard the history before ``revision``.  That revision itself remains readable."""
 
     revision: int
 
@@ -166,9 +176,10 @@ RAISE_COUNTERS_VERSION = 2
 
 
 class RaiseCounters(_Entry, frozen=True, tag="N"):
-    """Continue with ``revision``, and with lease IDs after ``lease``, unless they are reached.
+    """Advance the revision to ``revision``, and the last assigned lease ID to ``lease``.
 
-    The history before ``revision`` is forgotten then.  This needs cluster version 2.
+    A counter that is already high enough is left alone.  Advancing the revision also discards the
+    history before it.  Requires cluster version 2.
     """
 
     revision: int
@@ -176,31 +187,31 @@ class RaiseCounters(_Entry, frozen=True, tag="N"):
 
 
 class Once(_Entry, frozen=True, tag="O"):
-    """Apply ``command`` once for each idempotency key ``key``; repetitions get the same result."""
+    """Apply ``command`` once per idempotency key.  Duplicates receive the original result."""
 
     key: str
     command: Put | DeleteRange | Txn
 
 
 class Call(_Entry, frozen=True):
-    """The identity that all attempts of one call of a client share (see idempotency.py)."""
+    """Identifies a client's call across all of its retries (see idempotency.py)."""
 
     key: str
     stamp: int
 
 
 class Stamped(Once, frozen=True, tag="S"):
-    """Apply ``command`` once, however late a copy of it arrives.  This needs cluster version 4."""
+    """Apply ``command`` once, however late a duplicate arrives.  Requires cluster version 4."""
 
     command: Put | DeleteRange | Txn | Grant | Revoke | RevokeWithin  # type: ignore[assignment]
     stamp: int
 
 
 class Step(Stamped, frozen=True, tag="A"):
-    """One write of a call that reads and writes several times.  This needs cluster version 4.
+    """One write attempt of a read-modify-write call.  Requires cluster version 4.
 
-    The first transaction whose comparisons hold finishes the call.  Later steps have no effect:
-    a transaction succeeds without results, and other commands are refused.
+    The first transaction whose comparisons hold finishes the call.  Later steps of that call have
+    no effect: a transaction succeeds with no results, and any other command is rejected.
     """
 
 
@@ -216,7 +227,7 @@ def unwrapped(command: Command) -> Command:
 
 
 def without_stamp(command: Command) -> Command:
-    """Return the nearest command for an engine that has no stamps."""
+    """Return the closest equivalent of ``command`` for an engine that does not support stamps."""
     if isinstance(command, GrantUnused):
         return Grant(command.ttl_ms, command.id)
     if not isinstance(command, Stamped):
@@ -228,7 +239,7 @@ def without_stamp(command: Command) -> Command:
 
 
 class PutResult(Struct, frozen=True, array_like=True, tag="P", gc=False):
-    """The key before the change, None if it did not exist."""
+    """The result of a Put.  ``previous`` is the key before the change, or None if it is new."""
 
     revision: int
     previous: KeyValue | None
@@ -245,15 +256,15 @@ class RangeResult(Struct, frozen=True, array_like=True, tag="R"):
     revision: int
     items: tuple[KeyValue, ...]
     count: int
-    """The number of keys in the whole range with ``count_all``, otherwise those that were read."""
+    """The number of keys that were read or, with ``count_all``, the number in the whole range."""
     more: bool = False
-    """Whether a limit left out keys.  A range that was too large to be sorted or filtered has no
-    ``items``."""
+    """Whether a limit truncated the result.  If the range was too large to sort or filter,
+    ``items`` is empty."""
     folders: tuple[bytes, ...] = ()
 
 
 class TxnResult(Struct, frozen=True, array_like=True, tag="T"):
-    """Whether the comparisons held, and the results of the operations that were carried out."""
+    """Whether the comparisons held, and the results of the operations that ran."""
 
     revision: int
     succeeded: bool
@@ -264,16 +275,16 @@ OpResult: TypeAlias = PutResult | DeleteResult | RangeResult | TxnResult
 
 
 class Lease(Struct, frozen=True, gc=False):
-    """A lease after a command.  If it is not ``alive``, there is no lease with this ID."""
+    """The state of a lease after a command.  ``alive`` is false if the lease does not exist."""
 
     id: int
     ttl_ms: int
     alive: bool
     renewals: int = 0
     revision: int = 0
-    """The revision after the command that has ended the lease."""
+    """The revision after the lease was revoked or expired, if the command removed the lease."""
     is_ending: bool = False
-    """Whether the lease has ended, but still has keys, which further commands must delete."""
+    """Whether the lease is revoked or expired, but has keys left for later commands to delete."""
 
 
 class CompactResult(Struct, frozen=True):
@@ -283,7 +294,7 @@ class CompactResult(Struct, frozen=True):
 
 
 class Refused(Struct, frozen=True):
-    """The command was not carried out.  ``code`` is that of an error in :mod:`uring.errors`."""
+    """The result of a rejected command.  ``code`` is an error code from :mod:`uring.errors`."""
 
     code: str
     reason: str
@@ -293,7 +304,7 @@ Result: TypeAlias = OpResult | Lease | CompactResult | Refused
 
 
 class GetLease(Struct, frozen=True, gc=False):
-    """Read a lease and its keys; the result is a pair."""
+    """Read a lease.  The result is a pair of the Lease and the names of its keys."""
 
     lease: int
 
@@ -314,12 +325,12 @@ class LeaseHolder(Struct, frozen=True):
 
 
 class LeaseHolders(Struct, frozen=True):
-    """Leases in ascending order; ``last`` is the last ID that was read, 0 if no others follow."""
+    """A page of leases in order of ID.  ``last`` is the ID to continue after, or 0 at the end."""
 
     items: tuple[LeaseHolder, ...]
     last: int
 
 
 Query: TypeAlias = Range | Txn | GetLease | GetLeases
-"""A transaction is a query if it only reads."""
+"""A read-only request.  A transaction counts as a query if it contains no writes."""
 Answer: TypeAlias = Any

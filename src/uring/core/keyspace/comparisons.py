@@ -1,4 +1,4 @@
-"""The comparisons of transactions, which choose the operations."""
+"""Evaluates a transaction's comparisons, which decide which of its branches runs."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ _FIELDS = {
 
 
 def outcomes(state: Readable, txn: Txn) -> list[bool]:
-    """Return whether the comparisons hold: of ``txn``, then of those in the chosen branch.
+    """Return whether the comparisons hold for ``txn`` and each nested transaction that will run.
 
-    All of them are about the state before the transaction.
+    The outcomes are in execution order.  All comparisons see the state from before the transaction.
     """
     return list(_outcomes(state, txn))
 
@@ -48,13 +48,13 @@ def _holds(state: Readable, compare: Compare) -> bool:
     is_missing = True
     for _, record in keys.iterate(state, compare.key, compare.end):
         if not holds_for(record, compare):
-            return False  # without reading the rest, which may be large
+            return False  # Stop early, because the range may be large.
         is_missing = False
     return not is_missing or holds_for(None, compare)
 
 
 def holds_for(record: bytes | None, compare: Compare) -> bool:
-    """Tell whether ``compare`` holds for the record of one key; None stands for a missing one."""
+    """Return whether ``compare`` holds for a key's record.  Pass None for a missing key."""
     if record is None:
         return compare.target != "value" and OPERATORS[compare.operator](0, compare.operand)
     value = getattr(KeyValue(compare.key, record), _FIELDS[compare.target])

@@ -1,4 +1,4 @@
-"""The encoding of a log entry: a batch of commands that one node has gathered."""
+"""Encodes and decodes log entries.  Each entry holds a batch of commands from one node."""
 
 from __future__ import annotations
 
@@ -12,16 +12,20 @@ from uring.core.keyspace.commands import Command
 
 
 class ProposalError(ValueError):
-    """The bytes are no proposal, or a command cannot be put into one."""
+    """The data is not a valid proposal, or a command cannot be encoded."""
 
 
 class Proposal(Struct, array_like=True, forbid_unknown_fields=True):
-    """A batch of commands, and the name under which it applies at most once.
+    """A batch of commands, with the identifiers that ensure it is applied at most once.
 
-    ``sequence`` counts the batches of one ``incarnation`` of node ``proposer``; all below ``floor``
-    are settled and will not be proposed again.  ``tokens`` is the revision of the tokens that the
-    commands were checked against (see :mod:`uring.core.auth.tokens`).  ``version`` is the cluster
-    version whose rules apply.  Version 1 is left out, because its programs refuse unknown fields.
+    ``sequence`` numbers the batches within one ``incarnation`` of the node ``proposer``.  Batches
+    numbered below ``floor`` will never be proposed again (see batch_deduplication.py).
+
+    ``tokens`` is the revision of the access tokens that the commands were authorized against (see
+    :mod:`uring.core.auth.tokens`).
+
+    ``version`` is the cluster version whose rules apply.  The field is omitted for version 1,
+    because releases that support only that version reject unknown fields.
     """
 
     proposer: int
@@ -39,9 +43,9 @@ _COMMANDS = msgspec.msgpack.Decoder(list[Command])
 
 
 def encode(content: Proposal | Command | Sequence[Command]) -> bytes:
-    """Return a proposal as the data of an entry, or commands as parts of it.
+    """Encode a whole proposal, or commands that will become part of a proposal.
 
-    Raises :exc:`ProposalError` for text that is not Unicode and for integers beyond 64 bits.
+    Raise :exc:`ProposalError` for invalid Unicode, and for integers that exceed 64 bits.
     """
     try:
         if type(content) is Proposal and content.version == 1:
@@ -52,14 +56,14 @@ def encode(content: Proposal | Command | Sequence[Command]) -> bytes:
 
 
 def encode_commands(commands: Sequence[Command]) -> bytes:
-    """Return ``commands`` as :func:`join` takes them.  Raises :exc:`ProposalError`."""
+    """Encode ``commands`` as a fragment for :func:`join`.  May raise :exc:`ProposalError`."""
     if len(commands) == 1:
         return encode(commands[0])
     return encode(commands)[len(_head(len(commands))) :]
 
 
 def decode_commands(count: int, data: bytes) -> list[Command]:
-    """Return the ``count`` commands that :func:`encode_commands` was given."""
+    """Decode the output of :func:`encode_commands`, which contains ``count`` commands."""
     return _COMMANDS.decode(_head(count) + data)
 
 
@@ -73,14 +77,14 @@ def join(
     tokens: int,
     version: int = 1,
 ) -> bytes:
-    """Return a proposal that consists of ``count`` encoded commands."""
+    """Build an encoded proposal from fragments that contain ``count`` commands in total."""
     whole = Raw(b"".join((_head(count), *commands)))
     fields = (proposer, incarnation, sequence, floor, whole, tokens)
     return _ENCODER.encode(fields if version == 1 else (*fields, version))
 
 
 def _head(count: int) -> bytes:
-    """Return what an array of ``count`` begins with in MessagePack."""
+    """Return the MessagePack header for an array of ``count`` items."""
     if count < 16:
         return bytes((0x90 | count,))
     if count < 1 << 16:
@@ -89,7 +93,7 @@ def _head(count: int) -> bytes:
 
 
 def decode(data: bytes) -> Proposal:
-    """Return what :func:`encode` was given.  Raises :exc:`ProposalError`."""
+    """Decode a log entry's data.  Raise :exc:`ProposalError` if it is not a valid proposal."""
     try:
         return _DECODER.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as problem:

@@ -1,12 +1,14 @@
-"""The history of all keys: the changes of each log entry, from which old revisions can be read.
+"""The change history, which serves lagging watches and reads at old revisions.
 
-The key of a record is ``c`` and its last revision.  Its value is the size of all records before it,
-and the changes.  ``r`` holds the present revision and the size of all records.  ``f`` holds the
-floor: the revision that the history was compacted to.  Older revisions are never shown, and each
-node deletes their records when it has time.
+Each log entry's changes are stored in one or more records.  The history uses these keys:
 
-A snapshot has only the newest records.  The node that receives it has ``h``: the oldest revision
-that this node can read, if that is above the floor.
+- ``c`` + the record's last revision: the total size of all earlier records, then the changes.
+- ``r``: the current revision, and the total size of all records.
+- ``f``: the *floor*, which is the revision that the history has been compacted to.  Older revisions
+  are hidden immediately, and each node deletes their records in the background.
+- ``h``: the oldest revision that this node can read, if that is above the floor.  A snapshot
+  includes only the newest records, so a node that installed one may have less history than its
+  peers.
 """
 
 from __future__ import annotations
@@ -31,20 +33,22 @@ _FLOOR = b"f"
 _RECEIVED = b"h"
 _RECORD = b"c"
 ALL_RECORDS = _RECORD, b"d"
-"""The first key and the end of the range of all records."""
+"""The start and end of the key range that contains all history records."""
 _U64_BYTES = 8
 RECORD_BYTES = 256 << 10
-"""A record is read as a whole, so larger ones are split, but never within a revision."""
+"""The size above which a record is split, because records are always read whole.  The changes of a
+single revision are never split."""
 KEPT_SHARE = 7 / 8
-"""The share of the limits that a compaction keeps, so that one is not needed at every change."""
+"""Compaction shrinks the history to this fraction of its limit, so that the next change does not
+trigger another compaction."""
 UNDONE_OVERHEAD = 128
 SNAPSHOT_BYTES = 64 << 20
 PARTIAL_SNAPSHOTS_VERSION = 3
-"""The size of the records in a snapshot, and the first cluster version in which it is limited."""
+"""The first cluster version in which a snapshot includes only about SNAPSHOT_BYTES of history."""
 
 
 class Record(Struct, frozen=True, gc=False):
-    """The changes of the revisions from ``first`` to ``last``, encoded."""
+    """The encoded changes from revision ``first`` to revision ``last``, inclusive."""
 
     first: int
     last: int
@@ -52,9 +56,9 @@ class Record(Struct, frozen=True, gc=False):
 
 
 def present(state: Readable) -> tuple[int, int]:
-    """Return the present revision, and the size of all records so far, deleted ones included.
+    """Return the current revision, and the total size of all history records ever written.
 
-    The revision of an empty state is 1.
+    An empty state has revision 1.
     """
     record = state.get(PRESENT)
     if record is None:
@@ -63,19 +67,22 @@ def present(state: Readable) -> tuple[int, int]:
 
 
 def floor(state: Readable) -> int:
-    """Return the oldest revision that can be read, 0 if there was no compaction."""
+    """Return the revision that the history was compacted to, or 0 if it was never compacted."""
     return int.from_bytes(state.get(_FLOOR) or b"")
 
 
 def oldest(state: Readable) -> int:
-    """Return the oldest revision that this node can read.  No command may depend on it."""
+    """Return the oldest revision that this node can read.
+
+    The value differs between nodes, so it must never affect the outcome of a command.
+    """
     return max(floor(state), int.from_bytes(state.get(_RECEIVED) or b""))
 
 
 def snapshot_part(state: Readable) -> tuple[tuple[bytes, bytes], dict[bytes, bytes | None]]:
-    """Return the range of records that a snapshot leaves out, and the keys that it replaces.
+    """Return the range of old records to omit from a snapshot, and the keys to override in it.
 
-    All nodes have the other records, so the result is the same on all of them.
+    Every node has the newer records, so the result is the same on all nodes.
     """
     newest, size = present(state)
     first = _first_after(state, range(oldest(state), newest), size - SNAPSHOT_BYTES)
@@ -84,9 +91,9 @@ def snapshot_part(state: Readable) -> tuple[tuple[bytes, bytes], dict[bytes, byt
 
 
 def compacted_keys(state: Readable) -> tuple[bytes, bytes]:
-    """Return the range of the records below the floor: its first key and its end.
+    """Return the start and end of the key range that holds the compacted records.
 
-    Each node deletes them at another time, so they are not part of the replicated state.
+    Each node deletes these records at its own pace, so they are not part of the replicated state.
     """
     return _RECORD, _key(floor(state))
 
@@ -101,9 +108,9 @@ def _key(revision: int) -> bytes:
 def append(
     transaction: Transaction, revision: int, size: int, events: Sequence[Event]
 ) -> list[Record]:
-    """Store the changes of one log entry, which lead to ``revision``, and return their records.
+    """Store one log entry's changes, set the current ``revision``, and return the new records.
 
-    ``size`` is that of all earlier records.
+    ``size`` is the total size of all earlier records.
     """
     records: list[Record] = []
     size = _store(transaction, [event for event in events if type(event) is Change], size, records)
@@ -118,11 +125,11 @@ def _set_present(transaction: Transaction, revision: int, size: int) -> None:
 def _store(
     transaction: Transaction, changes: list[Change], size: int, records: list[Record]
 ) -> int:
-    """Store ``changes`` in records, add these to ``records``, and return the new size."""
+    """Store ``changes``, append the new records to ``records``, and return the new total size."""
     first = changes[0].revision
     last = changes[-1].revision
     head = size.to_bytes(_U64_BYTES)
-    # Large values are counted first, so that they are not encoded again for each split.
+    # Check the raw size first, to avoid encoding large values again after every split.
     if sum([len(each.new) + len(each.old) for each in changes]) <= RECORD_BYTES:
         data = encode(changes)
         if first == last or len(data) <= RECORD_BYTES:
@@ -140,17 +147,17 @@ def _store(
 
 
 def skip_revisions(transaction: Transaction, by: int) -> None:
-    """Continue with a higher revision, and hide all earlier ones."""
+    """Increase the revision by ``by``, and make all earlier revisions unreadable."""
     revision, size = present(transaction)
     _set_present(transaction, revision + by, size)
     transaction.put(_FLOOR, (revision + by).to_bytes(_U64_BYTES))
 
 
 def read(state: Readable, revision: int, size: int) -> list[Change]:
-    """Return the changes from ``revision`` on, until their records have ``size`` bytes together.
+    """Return the changes starting at ``revision``, stopping after about ``size`` bytes.
 
-    The first record may begin with earlier revisions.  If ``revision`` was compacted, the result
-    begins with a later one, or is empty.
+    Records are returned whole, so the result may start with earlier revisions.  If ``revision`` has
+    been compacted, the result starts at a later revision or is empty.
     """
     found: list[Change] = []
     for _, record in state.iterate(_RECORD, _key(revision)):
@@ -162,9 +169,9 @@ def read(state: Readable, revision: int, size: int) -> list[Change]:
 
 
 def record_before(state: Readable, name: bytes, revision: int) -> bytes | None:
-    """Return the record that a key had before its change at ``revision``.
+    """Return the record that a key had just before it was changed at ``revision``.
 
-    The record is empty if the key did not exist, and None if the change is not kept any more.
+    Return empty bytes if the key did not exist, or None if the change has been compacted.
     """
     changes = (each for each in read(state, revision, 1) if each.revision == revision)
     return next((each.old for each in changes if each.name == name), None)
@@ -174,7 +181,7 @@ def record_before(state: Readable, name: bytes, revision: int) -> bytes | None:
 
 
 def compact(transaction: Transaction, command: Compact, revision: int) -> CompactResult | Refused:
-    """Raise the floor; ``revision`` is the present one."""
+    """Raise the floor to the command's revision.  ``revision`` is the current revision."""
     wrong = _refusal(floor(transaction), command.revision, revision)
     if wrong is None and command.revision == floor(transaction):
         wrong = Refused("compacted", f"the history was already compacted to {command.revision}")
@@ -185,7 +192,7 @@ def compact(transaction: Transaction, command: Compact, revision: int) -> Compac
 
 
 def refusal(state: Readable, revision: int, newest: int) -> Refused | None:
-    """Return why ``revision`` cannot be read, or None; ``newest`` is the present one."""
+    """Return an error if ``revision`` is compacted or is later than ``newest``, or else None."""
     return _refusal(oldest(state), revision, newest)
 
 
@@ -202,21 +209,26 @@ def _refusal(oldest: int, revision: int, newest: int) -> Refused | None:
 
 
 def size_before(state: Readable, revision: int) -> int:
-    """Return the size of the records before the one with ``revision``."""
+    """Return the total size of the records that precede the record containing ``revision``."""
     for _, record in state.iterate(_RECORD, _key(revision)):
         return int.from_bytes(record[:_U64_BYTES])
     return present(state)[1]
 
 
 def _first_after(state: Readable, revisions: range, size: int) -> int:
-    """Return the first revision after records of ``size`` bytes, or the end of ``revisions``."""
+    """Return the first of ``revisions`` that is preceded by at least ``size`` bytes of history.
+
+    Return the end of the range if there is no such revision.
+    """
     if size_before(state, revisions.start) >= size:
         return revisions.start
     return revisions.start + bisect_left(revisions, size, key=partial(size_before, state))
 
 
 def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
-    """Return the revision to compact to; the floor if neither limit is exceeded."""
+    """Return the revision to compact to, or the current floor if the history is within
+    its limits.
+    """
     newest, size = present(state)
     target = first = floor(state)
     if newest - first > revisions_max:
@@ -231,20 +243,20 @@ def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
 
 @frozen
 class Undone:
-    """The keys that were changed after an old revision."""
+    """The old values of the keys that have changed since an old revision."""
 
     records: dict[bytes, bytes | None]
-    """Their old records."""
+    """Maps each changed key to its old record, or to None if the key did not exist."""
     names: list[bytes]
-    """The same keys in ascending order."""
+    """The names of the changed keys, in ascending order."""
     revision: int
-    """The last revision whose changes are undone."""
+    """The newest revision whose changes have been undone."""
     size: int
-    """The estimated memory in bytes."""
+    """The estimated memory usage in bytes."""
 
 
 class OldState:
-    """The keys of a range at an old revision: the present keys with all later changes undone."""
+    """A view of a key range at an old revision: the current keys with later changes undone."""
 
     def __init__(self, present: Readable, undone: Undone) -> None:
         self._present = present
@@ -284,9 +296,11 @@ def changes_after(state: Readable, revision: int) -> Iterator[Change]:
 
 
 def undo(state: Readable, query: Range, known: Undone | None = None) -> Undone:
-    """Undo the changes in the range of ``query`` that follow its revision; see :func:`refusal`.
+    """Collect the old values of the keys in ``query`` that have changed since its revision.
 
-    ``known`` is an earlier result for the same revision, and for a range that includes this one.
+    The caller must first check with :func:`refusal` that the revision is readable.  To avoid
+    scanning the same history again, pass an earlier result as ``known``.  That result must be for
+    the same revision, and its range must include this range.
     """
     known = known or Undone({}, [], query.revision, 0)
     start = query.key

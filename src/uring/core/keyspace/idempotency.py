@@ -1,17 +1,25 @@
-"""Results of requests with an idempotency key, so that a repeated request is applied once.
+"""Detects duplicate requests by their idempotency key, and replays the original result.
 
-``i`` and the key hold the place of the request, a hash of the command, and the result; ``j`` and
-the place hold the key; ``o`` holds the next place, the oldest place, and the size of all results.
-The oldest requests are forgotten first, at the same moment on every replica.
+Applied requests form a bounded FIFO queue, in which each request has a numbered *place*.  The queue
+is part of the replicated state, so every replica evicts a request at the same log entry.  It uses
+these keys:
 
-From cluster version 2 on, only the number of later requests decides when a request is forgotten.
-A large result is stored apart, under ``q`` and a number, with the counters under ``u``.  If other
-large results displace it, a repeated request is still recognised, and its outcome is "unknown".
+- ``i`` + idempotency key: the request's place, a hash of its command, and its result.
+- ``j`` + place: the idempotency key.
+- ``o``: the next place, the oldest place, and the total size of the results.
 
-From cluster version 4 on, a request can have a stamp: the next place as the client has read it
-before its first attempt, plus one.  Any copy that was applied has that place or a later one.  So an
-unknown key proves that a request is new, as long as the place of its stamp is not forgotten, and
-otherwise the request is refused.  The IDs of ended leases get places, too, for the command Lock.
+From cluster version 2 on, eviction depends only on the number of later requests, not on their size.
+Large results are stored separately, under ``q`` + a number, with their counters under ``u``.  If a
+large result has been evicted, a duplicate is still detected, but its outcome is "unknown".
+
+From cluster version 4 on, a request can carry a *stamp*: the queue's next place plus one, as the
+client saw it before its first attempt.  If any attempt was applied, it received that place or a
+later one.  So while that place is still in the queue, an unknown idempotency key proves that the
+request is new.  Once the place has been evicted, a duplicate cannot be ruled out, and the request
+is rejected.
+
+The IDs of revoked and expired leases are also added to the queue, so that a late duplicate of a
+Lock request cannot grant its lease again.
 """
 
 from __future__ import annotations
@@ -59,15 +67,17 @@ _PLACE = struct.Struct(">Q")
 _HASH_BYTES = 16
 _HEAD_BYTES = _PLACE.size + _HASH_BYTES
 _CONVERTED = bytes(_HASH_BYTES)
-"""The hash of a request of format 1, whose command and result are not known."""
+"""The placeholder hash for a request migrated from format 1, whose command and result are
+unknown."""
 _FINISHED = b"\1" * _HASH_BYTES
-"""The hash of a call with several steps, and of an ended lease.  They have no result."""
+"""The placeholder hash for finished multi-step calls and removed leases, which have no result."""
 _ENDED_LEASE = b"i\xff"
-"""No idempotency key has this byte."""
+"""The key prefix for removed leases.  It cannot clash with an idempotency key, because UTF-8 never
+contains the byte 0xff."""
 
 
 class _OtherResult(msgspec.Struct, array_like=True, tag="X"):
-    """A result that has no tag of its own."""
+    """Wraps the result types that have no msgspec tag, so that they can be decoded in a union."""
 
     lease: Lease | None
     refused: Refused | None
@@ -89,15 +99,16 @@ RESULT_UNKNOWN = Refused(
 
 
 def stamp(state: Readable) -> int:
-    """Return the stamp for a call that begins now."""
+    """Return the stamp for a call that is about to make its first attempt."""
     following: int = _counters(state)[0]
     return following + 1
 
 
 def is_valid(state: Readable, given: int) -> bool:
-    """Tell whether all requests since a stamp are still known.
+    """Return whether the queue still holds every request applied since the stamp ``given``.
 
-    A stamp that is too high is from another cluster, or from the time before a restore.
+    A stamp that lies in the future is also invalid: it comes from another cluster, or from before a
+    backup was restored.
     """
     following, oldest, _ = _counters(state)
     return bool(oldest < given <= following + 1)
@@ -106,7 +117,7 @@ def is_valid(state: Readable, given: int) -> bool:
 def apply(
     transaction: Transaction, command: Once, batch: Batch, run: Callable[[], Result]
 ) -> Result:
-    """Return the result of ``run``, or the result of an earlier run under the same key."""
+    """Call ``run`` and store its result, or return the stored result if this is a duplicate."""
     name = _name(command)
     if not 1 < len(name) <= ONCE_KEY_BYTES_MAX + 1:
         return Refused(
@@ -138,13 +149,15 @@ def apply(
     elif isinstance(result, Lease):
         _keep(transaction, name, wanted + _ENCODER.encode(_OtherResult(result, None)))
     elif isinstance(command, Stamped) and isinstance(result, Refused) and result.code == "conflict":
-        # The client takes this answer as final, so a late copy must not succeed.
+        # The client treats a conflict as final.  Store it, so that a delayed duplicate cannot
+        # succeed.
         _keep(transaction, name, wanted + _ENCODER.encode(_OtherResult(None, result)))
     return result
 
 
 def _earlier_result(transaction: Transaction, data: bytes | None, batch: Batch) -> Result:
-    if data and data.startswith(_LARGE):  # an encoded result begins with another byte
+    # This is the key of a large result: no encoded result starts with that byte.
+    if data and data.startswith(_LARGE):
         data = transaction.get(data)
     if not data:
         return RESULT_UNKNOWN
@@ -157,18 +170,18 @@ def _earlier_result(transaction: Transaction, data: bytes | None, batch: Batch) 
 
 
 def is_finished(state: Readable, call: Call) -> bool:
-    """Tell whether a call with several steps has taken effect, or has got its answer."""
+    """Return whether a multi-step call has already taken effect or been answered."""
     return state.get(_name(call)) is not None
 
 
 def finish(transaction: Transaction, call: Call) -> None:
-    """Record a call whose effect is no command: a change of the members."""
+    """Mark a call as finished.  Used for membership changes, which are not applied as commands."""
     if not is_finished(transaction, call):
         _keep(transaction, _name(call), _FINISHED)
 
 
 def has_ended(state: Readable, lease: int) -> bool:
-    """Tell whether the end of a lease with this ID is remembered."""
+    """Return whether a lease with this ID was recently revoked or expired."""
     return 0 < lease < ID_END and state.get(_ENDED_LEASE + _PLACE.pack(lease)) is not None
 
 
@@ -190,12 +203,16 @@ def _hash(command: Once) -> bytes:
 
 
 def new_names(transaction: Transaction, commands: Sequence[Once]) -> list[bytes]:
-    """Return the names of the commands' records if all keys are valid, different and unused."""
+    """Return the keys under which to record ``commands``, if all of them are new requests.
+
+    Return an empty list if any stamp or idempotency key is invalid, or if any command is a
+    duplicate.
+    """
     stamps = {each.stamp for each in commands if type(each) is Stamped}
     if not all(is_valid(transaction, each) for each in stamps):
         return []
     names = list(map(_name, commands))
-    if len(names) == 1:  # a client that waits for each reply
+    if len(names) == 1:  # Fast path for a client that sends one request at a time.
         is_new = 1 < len(names[0]) <= ONCE_KEY_BYTES_MAX + 1 and not transaction.get(names[0])
         return names if is_new else []
     fit = min(map(len, names)) > 1 and max(map(len, names)) <= ONCE_KEY_BYTES_MAX + 1
@@ -211,7 +228,10 @@ def keep_all(
     results: Sequence[PutResult],
     batch: Batch,
 ) -> None:
-    """Store the requests that have results, as :func:`apply` does from cluster version 2 on."""
+    """Record the results of several puts in bulk, as :func:`apply` does from cluster version 2 on.
+
+    ``results`` may be shorter than ``commands``.  The remaining commands are not recorded.
+    """
     following, oldest, _ = _counters(transaction)
     records: dict[bytes, bytes | None] = {}
     for name, command, result in zip(names, commands, results, strict=False):
@@ -233,7 +253,9 @@ def keep_all(
 def _keep(
     transaction: Transaction, name: bytes, record: bytes, is_limited_by_size: bool = False
 ) -> None:
-    """Store the hash and the result of a request, and forget the oldest if there are too many."""
+    """Append a request's hash and result to the queue, and evict the oldest requests if
+    it is full.
+    """
     following, oldest, size = _counters(transaction)
     place = _PLACE.pack(following)
     transaction.put(name, place + record)
@@ -254,7 +276,11 @@ def _keep(
 
 
 def _stored(transaction: Transaction, result: OpResult, batch: Batch) -> bytes:
-    """Return a small result, the name of the record with a large one, or nothing for a huge one."""
+    """Return the bytes that represent ``result`` in the request's record.
+
+    A small result is stored inline.  A large result is stored under its own key, and that key is
+    returned.  A result above the size limit is dropped, and the return value is empty.
+    """
     if _size_of(result) > ONCE_RESULT_BYTES_MAX:
         return b""
     data = _ENCODER.encode(result)

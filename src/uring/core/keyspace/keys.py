@@ -41,9 +41,10 @@ from uring.core.keyspace.work_budget import Work
 Keep = Callable[[bytes, bytes], KeyValue]
 
 AUTH = SYSTEM + b"auth"
-"""The key whose value contains all tokens."""
+"""The system key that stores all access tokens."""
 AUTH_REVISION = b"v"
-"""Its mod revision, which each batch needs, is stored here: the value can have 100 kB."""
+"""The key that holds a copy of AUTH's mod revision.  Every batch checks this revision, and the copy
+avoids reading AUTH's value, which can be 100 kB."""
 _SORT_KEYS = {
     "key": attrgetter("name"),
     "value": attrgetter("value"),
@@ -54,31 +55,32 @@ _SORT_KEYS = {
 
 
 class Batch(Struct):
-    """The revision and the changes while a batch of commands is applied."""
+    """The mutable state that accumulates while a batch of commands is applied."""
 
     revision: int
-    """The revision of the last transaction that has changed anything."""
+    """The revision of the last transaction that changed a key."""
     version: int
     """The cluster version whose rules apply."""
     work: Work
     term: int = 0
-    """The term of the entry; 0 while the cluster version is below 4."""
+    """The log entry's Raft term, or 0 if the cluster version is below 4."""
     events: list[Event] = []
     leases: list[Lease] = []
-    """Leases that were granted, renewed or ended, as they are now."""
+    """The new state of each lease that the batch granted, renewed or removed."""
     ending: dict[int, list[bytes]] = {}
-    """The keys of leases that the next commands end, as far as they were read in advance."""
+    """The prefetched key names of the leases that upcoming commands will remove, by lease ID."""
     compared: bytes = b""
-    """The first key that a transaction has last compared.  Unlock ends the lease of this key."""
+    """The first key that the latest transaction compared.  An Unlock request goes on to revoke this
+    key's lease, so the name saves a lookup."""
     auth_changed: bool = False
     has_omitted: bool = False
-    """Whether results lack values (see omitted_values.py)."""
+    """Whether values were omitted from any result (see omitted_values.py)."""
     floor: int = 0
-    """The oldest revision that can be read, if a command has changed it."""
+    """The new oldest readable revision if a command compacted the history, or else 0."""
 
 
 def problem(name: bytes, end: bytes = b"") -> str:
-    """Return why this cannot be a key or a range, or nothing."""
+    """Return an error message if the key or range is invalid, or else an empty string."""
     if not name or name[0] not in KEY_SPACES:
         return "a key must begin with its key space"
     if not end:
@@ -90,19 +92,19 @@ def problem(name: bytes, end: bytes = b"") -> str:
 
 
 def value_bytes_max(version: int) -> int:
-    """Return the size of the largest value by the rules of the cluster ``version``."""
+    """Return the maximum size of a value, in bytes, under the given cluster version."""
     return VALUE_BYTES_MAX if version >= LARGER_VALUES_VERSION else EARLIER_VALUE_BYTES_MAX
 
 
 def put_problem(command: Put, version: int) -> str:
-    """Return what is wrong with ``command`` in any state, or nothing."""
+    """Return an error message if the put's key or value is invalid, or else an empty string."""
     if command.value is not None and len(command.value) > value_bytes_max(version):
         return f"a value must have at most {value_bytes_max(version)} bytes"
     return problem(command.key)
 
 
 def auth_revision(state: Readable) -> int:
-    """Return the revision of the last change of the tokens, 0 if there never were any."""
+    """Return the revision at which the access tokens last changed, or 0 if they never did."""
     return int.from_bytes(state.get(AUTH_REVISION) or b"")
 
 
@@ -110,7 +112,11 @@ def auth_revision(state: Readable) -> int:
 
 
 def put(transaction: Transaction, command: Put, batch: Batch, label: str = "") -> PutResult:
-    """Store a key at the revision after that of ``batch``, which the caller increases."""
+    """Store a key at revision ``batch.revision + 1``.
+
+    The caller increments ``batch.revision`` afterwards, so that all changes in a transaction share
+    one revision.
+    """
     name = command.key
     value = command.value
     lease = command.lease
@@ -136,7 +142,7 @@ def put(transaction: Transaction, command: Put, batch: Batch, label: str = "") -
 def delete(
     transaction: Transaction, name: bytes, record: bytes, batch: Batch, label: str = ""
 ) -> DeleteResult:
-    """Do the same as :func:`delete_all` for one key, faster."""
+    """Delete one key.  This is a faster equivalent of :func:`delete_all`."""
     revision = batch.revision + 1
     transaction.delete(name)
     batch.events.append(Change(revision, name, b"", record, label))
@@ -148,7 +154,7 @@ def delete(
 def delete_all(
     transaction: Transaction, items: Sequence[KeyValue], batch: Batch, label: str = ""
 ) -> DeleteResult:
-    """Delete keys that were just read; see :func:`put` for the revision."""
+    """Delete keys that were just read.  As with :func:`put`, the caller increments the revision."""
     revision = batch.revision + 1
     detached: dict[int, list[bytes]] = {}
     for item in items:
@@ -162,7 +168,9 @@ def delete_all(
 
 
 def note_tokens(transaction: Transaction, batch: Batch, seen: int) -> None:
-    """Record it if one of the events after the first ``seen`` is a change of the tokens."""
+    """Update AUTH_REVISION if an event after the first ``seen`` events changed the access
+    tokens.
+    """
     for event in batch.events[seen:]:
         if type(event) is Change and event.name == AUTH:
             transaction.put(AUTH_REVISION, event.revision.to_bytes(8))
@@ -170,7 +178,7 @@ def note_tokens(transaction: Transaction, batch: Batch, seen: int) -> None:
 
 
 def undo(transaction: Transaction, batch: Batch, kept: int) -> None:
-    """Take back the changes of ``batch`` that follow the first ``kept`` events."""
+    """Roll back the batch's changes, except for the first ``kept`` events."""
     while len(batch.events) > kept:
         change = batch.events.pop()
         assert isinstance(change, Change)
@@ -200,9 +208,10 @@ def _count(state: Readable, name: bytes, end: bytes) -> int:
 def read(
     state: Readable, query: Range, revision: int, size_max: int = 0, keep: Keep = KeyValue
 ) -> RangeResult:
-    """Return the keys that ``query`` asks for; ``revision`` is that of the state.
+    """Run a range query against ``state``, whose current revision is ``revision``.
 
-    ``keep`` makes the items of a range that is neither sorted nor filtered.
+    ``keep`` builds each result item from a name and a record.  It is not used if the range is
+    sorted or filtered.
     """
     record = None if query.end else state.get(query.key)
     if not query.end:
@@ -228,7 +237,7 @@ def _read_page(
     left: int,
     keep: Keep,
 ) -> RangeResult:
-    """Read ``keys`` until the limit of ``query`` is reached, or they have ``left`` bytes."""
+    """Read ``keys`` until the query's limit is reached or ``left`` bytes have been read."""
     found: list[KeyValue] = []
     limit = query.limit
     needs_all = bool(query.sort or any(query.create) or any(query.mod))
@@ -266,7 +275,7 @@ def _selected(found: list[KeyValue], query: Range) -> list[KeyValue]:
 
 
 def _read_level(state: Readable, query: Range, revision: int, left: int) -> RangeResult:
-    """Read one level of keys that are named like paths.  The keys in folders are not read."""
+    """List one level of path-like keys, like a directory.  The contents of folders are skipped."""
     start = query.key
     items = list[KeyValue]()
     folders = list[bytes]()
@@ -289,6 +298,6 @@ def _read_level(state: Readable, query: Range, revision: int, left: int) -> Rang
 
 
 def after(prefix: bytes) -> bytes:
-    """Return the first name after all that begin with ``prefix``."""
+    """Return the smallest name that sorts after every name starting with ``prefix``."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,))

@@ -1,16 +1,18 @@
-"""Leases: keys that are deleted when nobody renews their lease.
+"""Leases.  When a lease is revoked or is not renewed in time, its keys are deleted.
 
-The state contains no time.  A lease is a record of its length and of the number of its renewals in
-the log.  The leader measures the time (uring.raft_node.maintenance.lease_expiry) and proposes the
-end.  The end names this number, so that a later renewal in the log wins.  It also names the
-leader's term, because a later leader may have confirmed renewals without the log
-(uring.raft_node.requests.lease_renewals).
+The replicated state contains no timestamps: a lease has only a TTL and a count of its renewals in
+the log.  The leader tracks the time (uring.raft_node.maintenance.lease_expiry) and proposes a
+command to expire the lease.  That command includes the renewal count, so it has no effect if a
+renewal reaches the log first.  It also includes the leader's term, because a later leader may have
+confirmed renewals without logging them (uring.raft_node.requests.lease_renewals).
 
-The record is stored under ``l`` and the ID: length in milliseconds, renewals, number of keys.  For
-each attached key there is an empty record under ``a``, the ID and the key's name.  ``n`` holds the
-last ID that was assigned or skipped, and the number of leases.
+Leases use these keys:
 
-A lease with the length 0 has ended, and is only there until its remaining keys are deleted.
+- ``l`` + ID: the TTL in milliseconds, the renewal count, and the number of attached keys.
+- ``a`` + ID + key name: an empty record for each attached key.
+- ``n``: the last ID that was assigned or skipped, and the number of leases.
+
+A TTL of 0 marks a lease that is revoked or expired, but whose keys are still being deleted.
 """
 
 from __future__ import annotations
@@ -49,17 +51,20 @@ _ID = struct.Struct(">Q")
 ID_END = 1 << 64
 EARLIER_ID_END = 1 << 63
 LARGER_IDS_VERSION = 3
-"""From this cluster version on, the upper half of the IDs stands for etcd's negative ones."""
+"""The first cluster version that allows IDs of 2**63 and above, which represent etcd's negative
+IDs."""
 UNLOGGED_RENEWALS_VERSION = 4
-"""From this cluster version on, renewals need no entry, and the end of a lease names its term."""
+"""The first cluster version in which renewals bypass the log, and expiries include a Raft term."""
 RESERVED_IDS = 0xA00000
-"""Nodes skip the IDs up to this one.  A key that ends with its lease in hexadecimal is a lock, so
-with the lease 1, ``customer/1`` would be taken for one."""
+"""Nodes assign only lease IDs above this value.  A key whose last component is its lease ID in
+hexadecimal counts as a lock, so with lease 1, ``customer/1`` would be mistaken for a lock."""
 ID_STEPS = (1,) * 16 + (1000,) * 128
-"""How the search for a free ID proceeds, if clients have chosen up to 100,000 of the next ones."""
+"""The increments to try when searching for a free lease ID.  They can skip a run of 100,000 IDs
+that clients have chosen themselves."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
 GRANTS = 1 << 31
-"""Renewals are counted from a multiple of this number, which differs between leases with one ID."""
+"""The spacing between initial renewal counts.  Leases that reuse an ID start counting at different
+multiples of this value, so an expiry for the old lease cannot match the new lease."""
 
 
 def _record(lease: int) -> bytes:
@@ -71,7 +76,7 @@ def _attached(lease: int, name: bytes = b"") -> bytes:
 
 
 def load(state: Readable, lease: int) -> Lease:
-    """Return a lease; it is not ``alive`` if there is none with this ID."""
+    """Return the lease with this ID.  If it does not exist, ``alive`` is false."""
     record = _read(state, lease)
     return Lease(lease, 0, False) if record is None else _to_lease(lease, record)
 
@@ -108,17 +113,18 @@ def keys_of(state: Readable, lease: int, limit: int = LEASE_KEYS_MAX) -> list[by
 
 
 def is_only_key(state: Readable, lease: int, name: bytes) -> bool:
-    """Tell whether ``name`` is attached to ``lease``, and no other key is."""
+    """Return whether ``name`` is the only key attached to ``lease``."""
     return count_keys(state, lease) == 1 and state.get(_attached(lease, name)) is not None
 
 
 def keys_of_neighbours(
     transaction: Transaction, ids: Sequence[int], limit: int
 ) -> dict[int, list[bytes]]:
-    """Return :func:`keys_of` for the first leases with up to ``limit`` keys together.
+    """Return the key names of several leases, by lease ID, up to ``limit`` keys in total.
 
-    Leases that end together were mostly granted together, so one iteration finds all their keys.
-    If the keys of many other leases lie between them, some leases are left out.
+    Leases that expire together were usually granted together and have nearby IDs, so one scan is
+    faster than calling :func:`keys_of` for each lease.  The scan is bounded: if it meets too many
+    keys of unrelated leases, some of the requested leases are missing from the result.
     """
     transaction.get_all([_record(lease) for lease in ids if 0 < lease < ID_END])
     counts = dict[int, int]()
@@ -134,7 +140,7 @@ def keys_of_neighbours(
         return {}
     found: dict[int, list[bytes]] = {lease: [] for lease in counts}
     first = _attached(min(counts))
-    end = _attached(max(counts), b"\xff")  # after all key spaces
+    end = _attached(max(counts), b"\xff")  # 0xff sorts after every key space prefix.
     links = transaction.iterate_keys(b"a", first, end)
     for link in islice(links, 2 * total):
         if (names := found.get(_ID.unpack_from(link, 1)[0])) is not None:
@@ -143,7 +149,9 @@ def keys_of_neighbours(
 
 
 def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterator[KeyValue]:
-    """Yield the keys with the ``names`` that :func:`keys_of` has returned."""
+    """Yield the keys for the ``names`` returned by :func:`keys_of`, and add the reads to
+    ``work``.
+    """
     work.keys += len(names)
     for name, record in read_all(transaction, names):
         if record is not None:
@@ -154,7 +162,7 @@ def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterat
 
 
 def holders(state: Readable, query: GetLeases) -> LeaseHolders:
-    """Return leases with the first keys of each."""
+    """Return a page of leases, each with its first few keys."""
     count = min(query.count, LEASES_SHOWN)
     found = list_all(state, query.after, count)
     items = []
@@ -173,7 +181,7 @@ def holders(state: Readable, query: GetLeases) -> LeaseHolders:
 
 
 def refusal(state: Readable, lease: int, more: int) -> str:
-    """Return why ``more`` keys cannot be attached to ``lease``, or nothing."""
+    """Return an error message if ``lease`` cannot take ``more`` keys, or else an empty string."""
     ttl_ms, _, count = _TRIPLE.unpack(_read(state, lease) or bytes(_TRIPLE.size))
     if not ttl_ms:
         return f"lease {lease} does not exist, or has expired"
@@ -183,7 +191,7 @@ def refusal(state: Readable, lease: int, more: int) -> str:
 
 
 def other_keys(names: Sequence[bytes], prefixes: tuple[bytes, ...]) -> Refused | None:
-    """Return why a token with ``prefixes`` cannot end a lease with these keys, or None."""
+    """Return an error if a token restricted to ``prefixes`` may not delete a lease's keys."""
     if any(name[:1] == SYSTEM for name in names):
         why = (
             "only a token without prefixes can end this lease, because a node of the ring holds it"
@@ -195,13 +203,12 @@ def other_keys(names: Sequence[bytes], prefixes: tuple[bytes, ...]) -> Refused |
 
 
 def attach(transaction: Transaction, lease: int, name: bytes) -> None:
-    """Attach a key, which is not attached yet, to ``lease``; see :func:`refusal`."""
+    """Attach a key to ``lease``.  The key must be unattached; check :func:`refusal` first."""
     transaction.put(_attached(lease, name), b"")
     add_to_count(transaction, lease, 1)
 
 
 def detach(transaction: Transaction, lease: int, name: bytes) -> None:
-    """Detach a key from ``lease``."""
     detach_all(transaction, lease, (name,))
 
 
@@ -222,7 +229,7 @@ def add_to_count(transaction: Transaction, lease: int, change: int) -> None:
 
 
 def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease | Refused:
-    """Create a lease by the rules of the cluster ``version``."""
+    """Create a lease, following the rules of the given cluster version."""
     if not LEASE_TTL_MS_MIN <= command.ttl_ms <= LEASE_TTL_MS_MAX:
         return Refused(
             "bad_request",
@@ -242,7 +249,8 @@ def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease |
         return Refused("conflict", f"lease {lease} already exists")
     last += 1
     if lease:
-        # A late Expire of an earlier lease with this ID must not end the new one.
+        # The client may be reusing an ID.  Start at a distinct renewal count, so that a delayed
+        # Expire for the previous lease does not match this lease.
         renewals = last % GRANTS * GRANTS
     else:
         steps = repeat(1) if version == 1 else iter(ID_STEPS)
@@ -261,7 +269,7 @@ def grant(transaction: Transaction, command: Grant, version: int = 2) -> Lease |
 
 
 def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
-    """Count a renewal; the leader then measures the whole time again."""
+    """Increment the lease's renewal count.  The leader then restarts the lease's TTL."""
     lease = load(transaction, command.lease)
     if not lease.alive:
         return lease
@@ -271,23 +279,24 @@ def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
 
 
 def term_of_ends(term: int, cluster_version: int) -> int:
-    """Return the term that an expiry must name to take effect in an entry of ``term``, or 0.
+    """Return the term that an expiry must carry to take effect in a log entry of ``term``.
 
-    The version is that of the state, not that of the batch: an end that was proposed before the
-    version was raised must not undo the renewals that were confirmed afterwards.
+    Return 0 if the cluster version predates unlogged renewals.  Pass the version from the state,
+    not from the batch.  Otherwise an expiry that was proposed before an upgrade could remove a
+    lease whose renewal was confirmed after the upgrade.
     """
     return term if cluster_version >= UNLOGGED_RENEWALS_VERSION else 0
 
 
 def begin_end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
-    """End ``lease`` at ``revision``, although some of its keys are not deleted yet."""
+    """Mark ``lease`` as no longer alive at ``revision``, while some of its keys await deletion."""
     count = count_keys(transaction, lease.id)
     transaction.put(_record(lease.id), _TRIPLE.pack(0, lease.renewals, count))
     return Lease(lease.id, lease.ttl_ms, False, lease.renewals, revision, is_ending=True)
 
 
 def end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
-    """Delete ``lease``, whose keys are deleted already, at ``revision``."""
+    """Delete the lease's record at ``revision``.  Its keys must already have been deleted."""
     last, count = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
     transaction.put(_COUNTERS, _PAIR.pack(last, max(0, count - 1)))
     transaction.delete(_record(lease.id))
@@ -295,12 +304,12 @@ def end(transaction: Transaction, lease: Lease, revision: int) -> Lease:
 
 
 def last_id(state: Readable) -> int:
-    """Return the ID after which the next one is assigned."""
+    """Return the last lease ID that was assigned or skipped."""
     last: int = _PAIR.unpack(state.get(_COUNTERS) or bytes(16))[0]
     return last
 
 
 def skip_ids(transaction: Transaction, up_to: int) -> None:
-    """Assign only IDs that are greater than ``up_to``."""
+    """Ensure that lease IDs assigned in the future are greater than ``up_to``."""
     last, leases = _PAIR.unpack(transaction.get(_COUNTERS) or bytes(16))
     transaction.put(_COUNTERS, _PAIR.pack(max(last, up_to), leases))

@@ -1,7 +1,8 @@
-"""Large results of transactions that change keys: most values are left out, and read again later.
+"""Omits values from the large results of write transactions, and fills them in later.
 
-Every node applies such a transaction in its reactor, but only one needs the result.  Keeping 64 MiB
-takes much longer than counting them, because all that memory is new.
+Every node applies a transaction in its reactor thread, but only the node that replies to the client
+needs the result.  Holding on to 64 MiB of values is much slower than just counting their size,
+because the memory has to be freshly allocated.
 """
 
 from __future__ import annotations
@@ -19,18 +20,18 @@ from uring.core.keyspace.records import KeyValue, value_start
 from uring.core.keyspace.state import Readable
 
 SMALL_BYTES = 512
-"""A record up to this size is always kept."""
+"""Records up to this size are never omitted."""
 
 
 class Omitted(bytes):
-    """A record without its value."""
+    """A key's record with the value removed, leaving only the header."""
 
     __slots__ = ()
 
 
 @define(eq=False)
 class Omitter:
-    """Decides about the records that the ranges of one transaction return."""
+    """Builds the result items for one transaction's ranges, omitting values once they get large."""
 
     revision: int
     """The revision before the transaction."""
@@ -39,7 +40,8 @@ class Omitter:
 
     def __call__(self, name: bytes, record: bytes) -> KeyValue:
         item = KeyValue(name, record)
-        # A result that is stored for an idempotency key is part of the state, and must be whole.
+        # Omit nothing while the result is small enough to be stored for an idempotency key: a
+        # stored result is replicated state, and must be complete.
         if (
             self._kept <= ONCE_RESULT_BYTES_MAX
             or len(record) <= SMALL_BYTES
@@ -64,9 +66,9 @@ def _ranges(result: Any) -> Iterator[RangeResult]:
 
 
 def complete(state: Readable, result: Any) -> Any:
-    """Return ``result`` with all its values, from a later state.
+    """Return ``result`` with its omitted values filled in.  ``state`` may be at a later revision.
 
-    Raises LookupError if a value was changed since, and the history does not have it any more.
+    Raise LookupError if a value has since changed and the old value is no longer in the history.
     """
     if type(result) is TxnResult:
         return replace(result, results=tuple(complete(state, each) for each in result.results))
@@ -77,7 +79,7 @@ def complete(state: Readable, result: Any) -> Any:
     for name, head in heads.items():
         if (record := state.get(name)) is not None and record.startswith(head):
             found[name] = record
-    # The transaction itself may have changed a key after it has read it.
+    # Include the transaction's own revision, because it may have changed a key after reading it.
     changes = history.changes_after(state, result.revision - 1)
     while len(found) < len(heads) and (change := next(changes, None)) is not None:
         if change.name in heads and change.old.startswith(heads[change.name]):

@@ -1,8 +1,9 @@
-"""Cursors: what the next page or the next count of a range need not compute again.
+"""A cache of cursors, which speeds up paginated reads and recurring counts.
 
-Each page for etcd's clients has the number of all remaining keys, and a page at an old revision
-needs all later changes undone.  Computing both for each page would take quadratic time.  Likewise,
-metrics count the same large ranges again and again, although few of their keys have changed.
+etcd's API reports the number of remaining keys with every page, and reading a page at an old
+revision requires undoing all later changes.  Doing this from scratch for each page would take
+quadratic time, so a cursor saves both results for the next page.  Cursors also help with metrics,
+which regularly count large ranges in which few keys have changed.
 """
 
 from __future__ import annotations
@@ -19,21 +20,23 @@ from uring.core.keyspace.state import Readable
 
 CURSORS_MAX = 256
 CURSORS_BYTES = 32 << 20
-"""The limit for the undone changes of all cursors.  The newest cursor can have twice as much."""
+"""The memory limit for the old values held by all cursors.  The newest cursor may use
+twice this."""
 KEPT_COUNT_MIN = 1000
-"""Smaller counts are cheap, and would only displace other cursors."""
+"""The smallest count worth caching.  Smaller counts are cheap, and would only evict other
+cursors."""
 
 
 @frozen
 class _Cursor:
     revision: int
     remaining: int | None
-    """The number of keys in the rest of the range at ``revision``, if they were counted."""
+    """The number of keys in the rest of the range at ``revision``, or None if not counted."""
     undone: Undone | None
 
 
 def is_page(query: Range) -> bool:
-    """Tell whether another query may continue after the last key of this one."""
+    """Return whether ``query`` can be paginated by continuing after the last key it returns."""
     is_plain = not (query.sort or query.delimiter or any(query.create) or any(query.mod))
     return is_plain and bool(query.end) and not query.count_only
 
@@ -44,15 +47,18 @@ def is_count(query: Range) -> bool:
 
 @define(eq=False)
 class Cursors:
-    """The cursors of one cluster's state, for any thread.  Without them, the answers are equal."""
+    """A cursor cache for one cluster's state.  It affects only speed, never results."""
 
     _lock: AbstractContextManager[object] = field(factory=nullcontext)
-    """Is needed if several threads read."""
+    """Guards ``_cursors``.  Pass a real lock if several threads share the cache."""
     _cursors: dict[tuple[bytes, bytes, int], _Cursor] = field(factory=dict, init=False)
-    """By the rest of the range and the revision; the oldest one first."""
+    """Maps (start key, end key, revision) to a cursor, oldest first."""
 
     def read(self, state: Readable, query: Range, present: int) -> RangeResult:
-        """Return a page at a revision that can be read; ``present`` is that of ``state``."""
+        """Return a page of keys.  ``present`` is the current revision of ``state``.
+
+        The caller must have checked that the query's revision is readable.
+        """
         revision = query.revision or present
         cursor = self._find(query, revision)
         source = state
@@ -75,7 +81,7 @@ class Cursors:
         return page
 
     def count(self, state: Readable, query: Range, present: int) -> RangeResult:
-        """Count the keys of a range, visiting only those that its last count has not covered."""
+        """Count the keys in a range, scanning only the part that no cached count covers."""
         with self._lock:
             ends = [end for start, end, _ in self._cursors if start == query.key < end <= query.end]
         covered = replace(query, end=max(ends, default=query.key))
@@ -87,7 +93,7 @@ class Cursors:
         return RangeResult(present, (), count)
 
     def _find(self, query: Range, revision: int) -> _Cursor | None:
-        """Return the newest cursor at the beginning of a range that is not after ``revision``."""
+        """Return the newest cursor for exactly this range that is no newer than ``revision``."""
         with self._lock:
             found = [
                 cursor
@@ -117,7 +123,10 @@ def _size_of(cursor: _Cursor) -> int:
 
 
 def _count(state: Readable, query: Range, revision: int, cursor: _Cursor | None) -> int | None:
-    """Return the number of keys in a range; None if it is faster or necessary to count them."""
+    """Return the number of keys in a range, by applying recent changes to the cursor's count.
+
+    Return None if that is impossible, or if scanning the range would be faster.
+    """
     if cursor is None or cursor.remaining is None:
         return None
     count = cursor.remaining

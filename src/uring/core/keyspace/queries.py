@@ -1,4 +1,4 @@
-"""Answers to queries, which read one view of the state and are not part of the log."""
+"""Runs read-only queries against a consistent view of the state, without using the log."""
 
 from __future__ import annotations
 
@@ -30,10 +30,11 @@ from uring.core.keyspace.work_budget import Budget, Metered, OverBudget
 
 
 def answer(state: Readable, queries: Sequence[Query], cursors: Cursors | None = None) -> list[Any]:
-    """Return the answers to the queries of one request; all are Refused if they need too much."""
+    """Run one request's queries.  If together they exceed the budget, every result is Refused."""
     try:
         if len(queries) == 1 and type(queries[0]) is Range:
-            # It reads each key at most once, and limits its result by itself.
+            # A single range needs no budget: it reads each key at most once, and limits its own
+            # result.
             return [_Request(state, cursors).read(queries[0])]
         budget = Budget(QUERY_KEYS_MAX, QUERY_BYTES_MAX)
         return answer_within(state, queries, budget, cursors=cursors)
@@ -48,13 +49,16 @@ def answer_within(
     charges_values: bool = False,
     cursors: Cursors | None = None,
 ) -> list[Any]:
-    """Return the answers to the queries of one request.  Raises OverBudget; see Metered."""
+    """Run one request's queries, and raise OverBudget if they exceed ``budget``.
+
+    See :class:`Metered` for ``charges_values``.
+    """
     request = _Request(Metered(state, budget, charges_values=charges_values), cursors)
     return [request.answer(query) for query in queries]
 
 
 class _Unreadable(Exception):
-    """A transaction names a revision that cannot be read; the argument is the Refused."""
+    """A transaction tried to read an unavailable revision.  ``args[0]`` is the Refused result."""
 
 
 @define
@@ -62,7 +66,7 @@ class _Request:
     state: Readable
     cursors: Cursors | None
     _size: int = 0
-    """The size of all keys and values in the results."""
+    """The total size in bytes of the keys and values returned so far."""
 
     def answer(self, query: Query) -> Any:
         if isinstance(query, Range):

@@ -1,9 +1,11 @@
-"""The record of one key, and its names.
+"""The storage format of a key: its name and its record.
 
-The first byte of a key's name is its key space: ``k`` for the keys of clients, ``s`` for those of
-uring itself (tokens and rings), which no client can address.  The state stores each record under
-this name.  A record consists of the create revision (8 bytes), the mod revision (8), the version
-(4), the ID of the lease (8, only if the highest bit of the first byte is set) and the value.
+A key's *name* is the key prefixed with one byte for its *key space*: ``k`` for clients' keys, or
+``s`` for uring's system keys (tokens and rings), which clients cannot access.
+
+The state maps each name to a *record*, which consists of the create revision (8 bytes), the mod
+revision (8 bytes), the version (4 bytes), an optional lease ID (8 bytes) and the value.  The lease
+ID is present only if the highest bit of the first byte is set.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ _VERSION_MAX = (1 << 32) - 1
 
 
 class KeyValue(Struct, frozen=True, array_like=True, gc=False):
-    """A key and its record.  The fields of the record are decoded when they are read."""
+    """A key's name and record.  The record's fields are decoded on access."""
 
     name: bytes
     record: bytes
@@ -53,34 +55,34 @@ class KeyValue(Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def lease(self) -> int:
-        """The ID of the lease, 0 without one."""
+        """The ID of the key's lease, or 0 if it has none."""
         return lease_of(self.record)
 
 
 MISSING = KeyValue(b"", bytes(_HEAD_BYTES))
-"""Comparisons of a missing key use these fields, which are all 0."""
+"""The placeholder for a missing key in comparisons.  All its numeric fields are 0."""
 
 
 def lease_of(record: bytes) -> int:
-    """Return the ID of the lease that the key is attached to, 0 without one."""
+    """Return the ID of the key's lease, or 0 if it has none."""
     return int.from_bytes(record[20:28]) if record[0] & LEASED else 0
 
 
 def unpack(record: bytes) -> tuple[int, int, int, bytes]:
     """Return the create revision, the mod revision, the version and the value, in one step."""
     created, revision, version = _HEAD.unpack_from(record)
-    if created <= _REVISION_MAX:  # without a lease
+    if created <= _REVISION_MAX:  # The key has no lease.
         return created, revision, version, record[_HEAD_BYTES:]
     return created & _REVISION_MAX, revision, version, record[value_start(record) :]
 
 
 def value_start(record: bytes) -> int:
-    """Return where the value begins."""
+    """Return the offset of the value within ``record``."""
     return _HEAD_BYTES + _LEASE.size if record[0] & LEASED else _HEAD_BYTES
 
 
 def new_record(old: bytes | None, revision: int, value: bytes, lease: int = 0) -> bytes:
-    """Return the record of a key that is stored at ``revision``; ``old`` is its present record."""
+    """Return the record for a put at ``revision``.  ``old`` is the key's current record, if any."""
     if old is None:
         created = revision
         version = 1
@@ -92,11 +94,12 @@ def new_record(old: bytes | None, revision: int, value: bytes, lease: int = 0) -
             version += 1
     if lease:
         return make_record(created, revision, version, value, lease)
-    return _HEAD.pack(created, revision, version) + value  # saves a call for most puts
+    # Inlined from make_record(), to save a function call for most puts.
+    return _HEAD.pack(created, revision, version) + value
 
 
 def make_record(created: int, revision: int, version: int, value: bytes, lease: int = 0) -> bytes:
-    """Return the record with these fields."""
+    """Encode the given fields as a record."""
     if lease:
         head = _HEAD.pack(created | LEASED << 56, revision, version)
         return head + _LEASE.pack(lease) + value

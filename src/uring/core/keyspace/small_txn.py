@@ -1,8 +1,10 @@
-"""Small transactions: those without nesting and ranges that read and replace few bytes.
+"""A fast path for small transactions: no nesting, no ranges, and little data.
 
-Locks, jobs and Kubernetes send these.  They cannot exceed a budget, so they need fewer checks than
-in :mod:`uring.core.keyspace.txn`.  The outcome and the counted work are the same, because replicas
-of other releases may take either path.  All refusals are left to that module.
+Locks, jobs and Kubernetes all send such transactions.  They cannot exceed a budget, so they need
+fewer checks than the general path in :mod:`uring.core.keyspace.txn`.  Both paths must produce the
+same result and count the same work, because a replica running another release may take the other
+path for the same entry.  The fast path never rejects a transaction; it falls back to the general
+path instead.
 """
 
 from __future__ import annotations
@@ -28,14 +30,14 @@ from uring.core.keyspace.records import KEY_SPACES
 from uring.core.keyspace.state import Transaction
 
 BYTES_MAX = 256 << 10
-"""The size of the keys that a small transaction compares, reads and replaces."""
+"""The maximum total size of the keys that a small transaction compares, reads and replaces."""
 PREFETCHED_PUTS = 32
-"""The old values of more puts are read together first.  For fewer, this is slower."""
+"""With more puts than this, their old values are prefetched in bulk.  For fewer, that is slower."""
 _NAME_BYTES_MAX = KEY_BYTES_MAX + 1
 
 
 def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | None:
-    """Carry out ``command``, or return None without any effect if it is not small and valid."""
+    """Apply ``command`` if it is small and valid.  Otherwise change nothing and return None."""
     compares = command.compares
     if not (_are_plain(compares) and _is_flat(command.then) and _is_flat(command.otherwise)):
         return None
@@ -62,9 +64,10 @@ def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | N
 def _run(
     transaction: Transaction, command: Txn, succeeded: bool, batch: Batch, size: int
 ) -> TxnResult | None:
-    """Carry out one branch and count the work, or stop and return None.
+    """Run one branch and count its work.  Return None to fall back to the general path.
 
-    ``size`` is that of the keys that were compared.
+    ``size`` is the number of bytes that the comparisons have already read.  After a fallback, the
+    caller must undo any changes.
     """
     ops: tuple[Any, ...] = command.then if succeeded else command.otherwise
     revision = batch.revision
@@ -90,7 +93,7 @@ def _run(
             results.append(keys.delete(transaction, name, old, batch, command.label))
     batch.work.parts += len(command.compares) + len(command.then) + len(command.otherwise)
     batch.work.size += size
-    if len(ops) > 1:  # a single one is as light as a plain put
+    if len(ops) > 1:  # A single operation is as cheap as a plain put.
         batch.work.check()
     return TxnResult(revision, succeeded, tuple(results))
 
@@ -102,7 +105,7 @@ def _prefetch(transaction: Transaction, branch: tuple[Op, ...]) -> None:
 
 
 def _are_plain(compares: tuple[Compare, ...]) -> bool:
-    """Tell whether each comparison is valid, and about one key."""
+    """Return whether every comparison is valid and refers to a single key."""
     for compare in compares:
         name = compare.key
         if compare.end or not (1 < len(name) <= _NAME_BYTES_MAX and name[0] in KEY_SPACES):
@@ -113,7 +116,7 @@ def _are_plain(compares: tuple[Compare, ...]) -> bool:
 
 
 def _is_flat(branch: tuple[Op, ...]) -> bool:
-    """Tell whether each operation is about one key, and valid in any state and cluster version."""
+    """Return whether every operation uses a single key, and is valid in any state and version."""
     changed: set[bytes] = set()
     for op in branch:
         if type(op) is Put:

@@ -1,4 +1,4 @@
-"""Sorting long lists in a thread, without keeping the interpreter lock from the reactor."""
+"""Sorts long lists in a worker thread without starving the reactor thread of the GIL."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ SORTED_AT_ONCE = 20_000
 def sorted_in_parts(
     items: list[T], key: Callable[[T], Any] = lambda item: item, reverse: bool = False
 ) -> list[T]:
-    """Do the same as ``sorted``, which would keep the lock until it has finished."""
+    """Like ``sorted``, but sort in chunks and merge them, so that other threads can take
+    the GIL.
+    """
     parts = [
         sorted(items[start : start + SORTED_AT_ONCE], key=key, reverse=reverse)
         for start in range(0, len(items), SORTED_AT_ONCE)

@@ -1,4 +1,4 @@
-"""The interface of the store to the state machine: ordered keys, and a transaction over them."""
+"""The storage interface that the state machine needs: ordered keys, and transactions on them."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from uring.core.keyspace.changes import LargeEncoding
 
 
 class Readable(Protocol):
-    """The state, or a transaction over it."""
+    """Read access to the state, either directly or within a transaction."""
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None."""
@@ -17,10 +17,10 @@ class Readable(Protocol):
     def iterate(
         self, prefix: bytes, start: bytes = b"", stop: bytes = b""
     ) -> Iterator[tuple[bytes, bytes]]:
-        """Yield (key, value) of every key with ``prefix``, in ascending order.
+        """Yield (key, value) for every key that starts with ``prefix``, in ascending order.
 
-        ``start`` is the first key, and ``stop`` the first one that is left out.  Both are whole
-        keys, not what follows the prefix.
+        ``start`` (inclusive) and ``stop`` (exclusive) narrow the range.  Both are full keys,
+        including the prefix.
         """
 
     def iterate_keys(self, prefix: bytes, start: bytes = b"", stop: bytes = b"") -> Iterator[bytes]:
@@ -31,9 +31,10 @@ class Transaction(Readable, Protocol):
     """A transaction, whose reads see its own writes."""
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
-        """Return a new dictionary of the values under ``keys``; faster than one by one.
+        """Read several keys in bulk, and return a new dictionary of their values.
 
-        If the values are large, some keys may be left out, and must be read with :meth:`get`.
+        If the values are large, some keys may be missing from the result.  Read those with
+        :meth:`get`.
         """
 
     def put(self, key: bytes, value: bytes) -> None:
@@ -46,13 +47,15 @@ class Transaction(Readable, Protocol):
         """Store ``value`` under a new key that no command will read."""
 
     def delete(self, key: bytes) -> None:
-        """Remove ``key``, which may be missing."""
+        """Remove ``key`` if it exists."""
 
 
 def read_all(
     transaction: Transaction, keys: Sequence[bytes]
 ) -> Iterator[tuple[bytes, bytes | None]]:
-    """Yield ``keys`` with their values.  Large values are read only when their turn comes."""
+    """Yield (key, value) for each of ``keys``.  Small values are read in bulk, large ones
+    lazily.
+    """
     found = transaction.get_all(keys)
     for key in keys:
         yield key, found[key] if key in found else transaction.get(key)

@@ -1,7 +1,7 @@
-"""The replicated state machine: it applies the entries of the log, and answers queries.
+"""The replicated state machine, which applies log entries and answers queries.
 
-The state contains nothing but keys, leases, and what is needed to apply each command once.  Locks,
-rings and tokens are ordinary keys; other packages compute their values and store them by
+The state contains only keys, leases, and the bookkeeping needed to apply each command once.  Locks,
+rings and tokens are ordinary keys: other packages compute their values and store them with
 transactions.
 """
 
@@ -70,7 +70,7 @@ from uring.core.keyspace.successor_revision import REVISION_MAX
 from uring.core.keyspace.work_budget import OverBudget, Work
 
 RULES = 4
-"""The last cluster version that has changed what entries do."""
+"""The latest cluster version that changed how log entries are applied."""
 
 _CLIENT = CLIENT[0]
 _RAISED = SYSTEM + b"raised"
@@ -78,11 +78,11 @@ _PAIR = struct.Struct(">II")
 
 
 class Applied(Struct, frozen=True):
-    """The outcome of one entry of the log.
+    """The outcome of applying one log entry.
 
-    ``results`` is None if the batch had been applied before.  If the tokens have changed, only the
-    results up to this change are there, because the other commands were refused.  ``proposer`` is 0
-    if the entry contains no batch.
+    ``results`` is None if the batch is a duplicate.  If the access tokens changed, ``results``
+    covers only the commands up to that change, and the remaining commands were not applied.
+    ``proposer`` is 0 if the entry does not contain a valid batch.
     """
 
     proposer: int
@@ -91,28 +91,29 @@ class Applied(Struct, frozen=True):
     results: list[Result] | None
     events: list[Event] = []
     leases: list[Lease] = []
-    """Leases that were granted, renewed or ended, as they are now."""
+    """The new state of each lease that the entry granted, renewed or removed."""
     auth_changed: bool = False
     records: list[Record] = []
-    """The changes as they were added to the history."""
+    """The records that the entry added to the history."""
     floor: int = 0
-    """The oldest revision that can be read, if the entry has changed it."""
+    """The new oldest readable revision if the entry compacted the history, or else 0."""
     is_postponed: bool = False
-    """Whether the commands without a result must be proposed again, because this entry or an
-    earlier one of the same proposer has used up its budget, or an earlier one is missing."""
+    """Whether the commands that have no result must be proposed again.  This happens if this entry
+    or an earlier entry from the same proposer exhausted its budget, or if an earlier batch is
+    missing."""
     has_omitted: bool = False
-    """Whether results lack values, which ``omitted_values.complete`` reads."""
+    """Whether values were omitted from the results.  ``omitted_values.complete`` restores them."""
 
 
 @frozen
 class StateMachine:
-    """Applies commands to a transaction of the state, and has no state itself."""
+    """Applies commands within a storage transaction.  All replicated state lives in the store."""
 
     work: Work = field(factory=Work, kw_only=True, eq=False)
-    """All work so far, by which a node divides its time, and shows that it makes progress."""
+    """Running totals of the work done.  The node uses them to pace itself and to show progress."""
 
     def apply(self, transaction: Transaction, index: int, data: bytes, term: int = 0) -> Applied:
-        """Apply the entry at ``index``.  No content of ``data`` causes an exception.
+        """Apply the log entry at ``index``.  Malformed ``data`` is skipped, and never raises.
 
         ``term`` is the result of :func:`uring.core.keyspace.leases.term_of_ends` for this entry.
         """
@@ -152,9 +153,9 @@ class StateMachine:
         )
 
     def excess(self, transaction: Transaction, command: Txn) -> Refused | None:
-        """Return the refusal if ``command`` would exceed its budget in the present state.
+        """Dry-run ``command``, and return an error if it would exceed its budget, or else None.
 
-        The command may be carried out, so ``transaction`` must not be committed.
+        The dry run writes to ``transaction``, so the caller must not commit it.
         """
         try:
             txn.attempt(transaction, command, Batch(self.revision(transaction), RULES, self.work))
@@ -163,7 +164,9 @@ class StateMachine:
         return None
 
     def get_keys(self, transaction: Transaction, names: Sequence[bytes]) -> list[RangeResult]:
-        """Return the answer to ``Range(name)`` for each name, faster than :meth:`query`."""
+        """Return the result of ``Range(name)`` for each name.  This is faster than
+        :meth:`query`.
+        """
         revision = self.revision(transaction)
         return [
             RangeResult(revision, (KeyValue(name, record),), 1)
@@ -173,27 +176,30 @@ class StateMachine:
         ]
 
     def query(self, state: Readable, query: Query) -> Any:
-        """Answer ``query`` from ``state``; see the queries for the types of their answers.
+        """Run ``query`` against ``state``.  Each query class documents its result type.
 
-        Old revisions must be read in a thread.  If they do not exist, the answer is Refused.
+        Queries at old revisions must run in a thread.  If the revision is unavailable, the result
+        is Refused.
         """
         return queries.answer(state, (query,))[0]
 
     def revision(self, state: Readable) -> int:
-        """Return the revision of the last change; that of an empty state is 1."""
+        """Return the revision of the latest change.  An empty state has revision 1."""
         return history.present(state)[0]
 
     def raise_counters(self, transaction: Transaction, by: int) -> None:
-        """Skip the revisions and lease IDs that an old cluster may have assigned.
+        """Skip past any revisions and lease IDs that a previous cluster may have assigned.
 
-        ETags, fencing tokens and leases of the old cluster then match nothing new, and its watches
-        continue with a snapshot.
+        This ensures that the previous cluster's ETags, fencing tokens and lease IDs match nothing
+        in the new cluster, and that its watches resume with a snapshot.
         """
         history.skip_revisions(transaction, by)
         leases.skip_ids(transaction, self.revision(transaction))
 
     def digest(self, state: Readable) -> bytes:
-        """Return a hash of the whole state.  It is equal on all replicas at the same index."""
+        """Return a hash of the replicated state.  Replicas at the same log index have
+        equal hashes.
+        """
         digest = hashlib.blake2b(digest_size=16)
         (compacted, end), local = history.snapshot_part(state)
         for key, value in state.iterate(b""):
@@ -203,7 +209,7 @@ class StateMachine:
 
 
 def _must_wait(transaction: Transaction, batch: Proposal) -> bool:
-    """Tell whether earlier commands of the same proposer may still be applied."""
+    """Return whether ``batch`` must be postponed to keep its proposer's commands in order."""
     proposer = batch.proposer, batch.incarnation
     if batch.version > 1 and batch_deduplication.follows_postponed(
         transaction, *proposer, batch.floor
@@ -214,9 +220,10 @@ def _must_wait(transaction: Transaction, batch: Proposal) -> bool:
 
 
 def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:
-    """Apply commands until the budget of the entry is used up, but at least one.
+    """Apply commands until the entry's budget is exhausted.  At least one command is applied.
 
-    Also stop after a change of the tokens: the rest were checked against the old ones.
+    Also stop after a command changes the access tokens, because the remaining commands were
+    authorized against the old tokens.
     """
     work = batch.work
     results = list[Result]()
@@ -245,7 +252,7 @@ def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) 
 
 
 def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
-    """Return the function that applies several commands of this kind together, if there is one."""
+    """Return the function that handles consecutive commands of this kind in bulk, or None."""
     if type(command) is Revoke or isinstance(command, Expire):
         return _prepare_endings
     if type(command) is Stamped or type(command) is Once:
@@ -256,9 +263,10 @@ def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
 def _prepare_endings(
     transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
 ) -> list[Any]:
-    """Read the keys of leases that end one after the other, which is slow for each on its own.
+    """Prefetch the keys for consecutive commands that revoke or expire leases.
 
-    The end of a lease does not change the keys of another one.  No command is applied here.
+    Reading each lease's keys separately is slow.  Prefetching is safe, because removing one lease
+    does not affect another lease's keys.  This applies no commands, so it returns no results.
     """
     if batch.version > 1 and len(commands) > 1:
         ids = [each.lease for each in commands]
@@ -270,7 +278,11 @@ def _prepare_endings(
 def _put_all_once(
     transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
 ) -> list[Any]:
-    """Apply plain puts with idempotency keys, as the clients send them, unless one is repeated."""
+    """Apply plain puts that have idempotency keys, which is how uring's clients send them.
+
+    If any put is a duplicate or has an invalid key or stamp, apply nothing and return an empty
+    list, so that the caller falls back to applying the puts one by one.
+    """
     names = idempotency.new_names(transaction, commands) if batch.version > 1 else []
     if not names:
         return []
@@ -280,7 +292,7 @@ def _put_all_once(
 
 
 def _is_plain_put(command: Command) -> bool:
-    """Tell whether ``command`` puts a client's key without a lease, and is valid in any version."""
+    """Return whether ``command`` is a put of a client key, with no lease, valid in any version."""
     return (
         type(command) is Put
         and not command.lease
@@ -294,9 +306,9 @@ def _is_plain_put(command: Command) -> bool:
 def _put_all(
     transaction: Transaction, puts: list[Any], batch: Batch, size_end: int = maxsize
 ) -> list[Result]:
-    """Apply plain puts, the most frequent commands, as :func:`_apply` does, with fewer calls.
+    """Apply plain puts in bulk.  This is a fast path of :func:`_apply` for the most common command.
 
-    Stop when the size of the work has reached ``size_end``.
+    Stop early once ``batch.work.size`` reaches ``size_end``.
     """
     records = transaction.get_all([put.key for put in puts])
     results: list[Result] = []
@@ -350,7 +362,7 @@ def _once(transaction: Transaction, command: Once, batch: Batch) -> Result:
 
 
 def _renew(transaction: Transaction, command: Grant | KeepAlive, batch: Batch) -> Result:
-    """Grant or renew a lease, and note it for the leader's clock."""
+    """Grant or renew a lease, and record it in ``batch`` so that the leader restarts its TTL."""
     if isinstance(command, Grant):
         result = leases.grant(transaction, command, batch.version)
     else:
@@ -370,12 +382,17 @@ def _grant_unused(transaction: Transaction, command: GrantUnused, batch: Batch) 
 
 
 def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch) -> Result:
-    """Delete a lease and its keys, unless it may have been renewed since a leader measured it."""
+    """Revoke or expire a lease, and delete its keys.
+
+    An expiry is ignored if the lease may have been renewed since the leader proposed the expiry.
+    """
     lease = leases.load(transaction, command.lease)
     is_outdated = isinstance(command, Expire) and _is_outdated(command, lease, batch)
     is_remembered = batch.version >= idempotency.STAMPS_VERSION
     if not lease.is_ending and (not lease.alive or is_outdated):
-        if is_remembered and not lease.alive:  # the revocation may have overtaken the grant
+        # The revocation may have overtaken the grant.  Remember the ID, so that the late grant
+        # fails.
+        if is_remembered and not lease.alive:
             idempotency.note_end(transaction, lease.id)
         return lease
     if type(command) is RevokeWithin:
@@ -399,11 +416,12 @@ def _is_outdated(command: Expire, lease: Lease, batch: Batch) -> bool:
 
 
 def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
-    """Delete a lease with its keys if they fit into one revision, otherwise some of the keys."""
+    """Delete a lease and its keys.  If they are too large for one revision, delete only a chunk."""
     size_max = LEASE_PART_BYTES if lease.is_ending else DELETED_BYTES_MAX
     read_before = batch.ending.pop(lease.id, None)
     if batch.compared and leases.is_only_key(transaction, lease.id, batch.compared):
-        names = [batch.compared]  # an iteration would take half of the time of an Unlock
+        # Avoid scanning for the lease's keys, which would take half the time of an Unlock request.
+        names = [batch.compared]
     else:
         batch.work.check(leases.count_keys(transaction, lease.id))
         names = read_before or leases.keys_of(transaction, lease.id)
@@ -415,7 +433,10 @@ def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease
 
 
 def _first_keys(items: Iterator[KeyValue], size_max: int) -> tuple[list[KeyValue], bool]:
-    """Return keys with up to ``size_max`` bytes, but at least one, and whether these are all."""
+    """Return the first keys that fit in ``size_max`` bytes, and whether all of the keys fit.
+
+    The first key is always included, even if it is too large.
+    """
     found: list[KeyValue] = []
     for item in items:
         size_max -= len(item.name) + len(item.record)
@@ -433,16 +454,18 @@ def _compact(transaction: Transaction, command: Compact, batch: Batch) -> Compac
 
 
 def _raise_counters(transaction: Transaction, command: RaiseCounters, batch: Batch) -> Result:
-    """Skip revisions and lease IDs; the result has the revision afterwards."""
+    """Advance the revision and lease ID counters, and return a result with the new revision."""
     if max(command.revision, command.lease) > REVISION_MAX:
         return Refused("bad_request", f"the revision can be raised to at most {REVISION_MAX}")
     leases.skip_ids(transaction, command.lease)
     if command.revision > batch.revision:
-        # The history and the watches learn of a revision only by a change.
+        # Write a dummy key, because the history and watches notice a new revision only through a
+        # change.
         batch.revision = command.revision - 1
         keys.put(transaction, Put(_RAISED, b""), batch)
         batch.revision += 1
-        _compact(transaction, Compact(batch.revision), batch)  # watches cannot read across a gap
+        # Compact the history, because watches cannot read across a gap in the revisions.
+        _compact(transaction, Compact(batch.revision), batch)
     return PutResult(batch.revision, None)
 
 

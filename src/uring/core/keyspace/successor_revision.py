@@ -1,22 +1,24 @@
-"""The revision at which a cluster continues when it replaces another one.
+"""Chooses the starting revision for a cluster that replaces another, as after a restore.
 
-Fencing tokens are revisions, so they must not fall.  A backup does not tell how far its cluster got
-afterwards, nor how far the clusters got that were restored from it earlier.  Only the wall clock
-knows an upper bound for all of them, because it counts faster than a cluster does.
+Fencing tokens are revisions, so the revision must never decrease.  A backup does not show how far
+its cluster advanced afterwards, or how far earlier restores of the same backup advanced.  The wall
+clock provides an upper bound for all of those clusters, because it is scaled to count faster than
+any cluster does.
 """
 
 EPOCH = 1_735_689_600
-"""The beginning of 2025, in seconds since 1970."""
+"""The start of 2025, as a Unix timestamp."""
 PER_SECOND = 100_000
-"""More revisions, or leases, than a cluster assigns in a second on average.
+"""An upper bound on the average number of revisions or lease IDs that a cluster assigns per second.
 
-The count stays below 2**47 until 2069.  Members of a ring shift revisions by 16 bits to number
-their transfers, and programs store these numbers in 64 bits.
+At this rate, the revision stays below 2**47 until 2069.  That matters because ring members number
+their transfers by shifting a revision left by 16 bits, and programs store those numbers in 64 bits.
 """
 REVISION_MAX = 1 << 52
-"""The highest revision that can be skipped to, so that tokens stay exact in JavaScript (2**53)."""
+"""The highest revision that a cluster may skip to.  It keeps fencing tokens below 2**53, the limit
+for exact integers in JavaScript."""
 
 
 def clock_revision(now: float) -> int:
-    """Return a revision, and lease ID, that no cluster has reached at the time ``now``."""
+    """Return a revision (or lease ID) that no cluster can have reached by the Unix time ``now``."""
     return max(0, int((now - EPOCH) * PER_SECOND))

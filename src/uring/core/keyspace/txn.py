@@ -1,7 +1,7 @@
-"""Transactions: compare, then change or read several keys at one revision, as etcd does.
+"""etcd-style transactions: compare keys, then read or change several keys at one revision.
 
-A transaction is carried out while its work is counted.  If it exceeds a limit, its changes are
-undone before anybody has seen them.  Checking it first would read everything twice.
+A transaction's work is counted as it runs.  If it exceeds a limit, its changes are rolled back
+before anyone can see them.  Checking the limits up front would mean reading everything twice.
 """
 
 from __future__ import annotations
@@ -42,21 +42,21 @@ from uring.core.keyspace.work_budget import Budget, Metered, OverBudget
 
 NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
 PREFETCHED_OPERATIONS = 16
-"""The old values of a longer list are read together first, which the store does faster."""
+"""If a branch has more operations than this, the old values of its puts are prefetched in bulk."""
 PREFETCHED_COMPARISONS = 64
-"""The same for comparisons, most of whose keys are usually in the cache."""
+"""The prefetch threshold for comparisons.  It is higher because their keys are usually cached."""
 
 
 class Conflict(Exception):
-    """The state does not allow a transaction."""
+    """A transaction cannot run in the current state, for example because its lease has expired."""
 
 
 class TooManyChanges(OverBudget):
-    """A transaction deletes or replaces too much."""
+    """A transaction deletes or replaces more data than its budget allows."""
 
 
 def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
-    """Apply ``command`` as a whole, or refuse it."""
+    """Apply ``command`` atomically, or return Refused and change nothing."""
     before = len(batch.events)
     if (result := small_txn.apply(transaction, command, batch)) is not None:
         return finish(command, result, batch, before)
@@ -67,12 +67,12 @@ def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | R
 
 
 def refusal(excess: OverBudget) -> Refused:
-    # Programs know the code "conflict" for the limits of changes.
+    # Existing programs expect the code "conflict" when a transaction deletes or replaces too much.
     return Refused("conflict" if isinstance(excess, TooManyChanges) else "too_large", str(excess))
 
 
 def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | Refused:
-    """Do the same as :func:`apply`, but raise OverBudget instead of refusing for that reason."""
+    """Like :func:`apply`, but raise OverBudget if the transaction exceeds its budget."""
     parts = txn_validation.count_parts(command)
     batch.work.parts += parts
     if parts > TXN_PARTS_MAX:
@@ -100,7 +100,10 @@ def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult |
 
 
 def finish(command: Txn, result: TxnResult, batch: Batch, before: int) -> TxnResult:
-    """End a transaction that has begun when ``batch`` had ``before`` events."""
+    """Increment the revision if the transaction changed a key, or else report a failed CAS.
+
+    ``before`` is the number of events that ``batch`` had when the transaction started.
+    """
     if len(batch.events) > before:
         batch.revision += 1
     elif command.label == CAS:
@@ -110,20 +113,20 @@ def finish(command: Txn, result: TxnResult, batch: Batch, before: int) -> TxnRes
 
 @define(eq=False)
 class Run:
-    """Carries out the operations of one transaction.  Raises Conflict and OverBudget."""
+    """Runs the operations of one transaction.  Its methods may raise Conflict or OverBudget."""
 
     transaction: Transaction
     state: Metered
-    """The same transaction, for reading."""
+    """A view of ``transaction`` that charges reads to the budget."""
     batch: Batch
     label: str
     _omitter: Omitter | None = field(default=None, init=False)
     _changes: int = field(default=0, init=False)
     _deleted: int = field(default=0, init=False)
     _replaced: int = field(default=0, init=False)
-    """The size of the old keys and values, which the history stores in one record."""
+    """The total bytes deleted or replaced, which the history must store in a single record."""
     _leases: dict[int, None] = field(factory=dict, init=False)
-    """The leases that may have got more keys."""
+    """The IDs of the leases that the transaction attached keys to, as an ordered set."""
 
     def operations(self, txn: Txn, outcomes: Iterator[bool]) -> TxnResult:
         batch = self.batch
@@ -196,7 +199,9 @@ class Run:
             )
 
     def check_leases(self) -> None:
-        """Check the number of keys of each lease afterwards, so that only added keys count."""
+        """Check each lease's key limit.  This runs last, so that only the net change in keys
+        counts.
+        """
         for lease in self._leases:
             self._check_lease(lease)
 

@@ -1,4 +1,4 @@
-"""The checks of a transaction that do not depend on the state."""
+"""Static validation of transactions: the checks that do not depend on the state."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ TOO_MANY_PARTS = (
 
 
 def count_parts(txn: Txn) -> int:
-    """Return the number of comparisons and operations in ``txn``, at all levels."""
+    """Return the number of comparisons and operations in ``txn``, including nested ones."""
     count = 0
     waiting = [txn]
-    for each in waiting:  # which grows meanwhile
+    for each in waiting:  # The loop appends nested transactions to this list.
         count += len(each.compares)
         for op in (*each.then, *each.otherwise):
             count += 1
@@ -32,7 +32,7 @@ def count_parts(txn: Txn) -> int:
 
 
 def only_reads(op: Op) -> bool:
-    """Tell whether ``op`` changes nothing, whichever way its comparisons turn out."""
+    """Return whether ``op`` is read-only in all of its branches."""
     if type(op) is Txn:
         return all(map(only_reads, op.then)) and all(map(only_reads, op.otherwise))
     return type(op) is Range
@@ -46,9 +46,9 @@ def largest_value(op: Op) -> int:
 
 
 def problem(txn: Txn, version: int = 1, is_query: bool = False) -> str:
-    """Return what is wrong with ``txn`` in the cluster ``version``, or nothing.
+    """Return an error message if ``txn`` is invalid in this cluster version, or an empty string.
 
-    Only a query can read old revisions.
+    Reading old revisions is allowed only if ``is_query`` is true.
     """
     wrong = _problem(txn, 1, version, is_query)
     if wrong:
@@ -97,16 +97,17 @@ class _DuplicateKey(Exception):
 
 @define
 class _Ranges:
-    """A set of names that consists of ranges."""
+    """A union of key ranges."""
 
     bounds: list[bytes] = field(factory=list)
-    """The first name and the end of each range, ascending.  Ranges that touch are joined."""
+    """The start and end of each range, as one flat sorted list.  Adjacent ranges are merged."""
 
     def add(self, first: bytes, end: bytes) -> None:
         if first < end:
             low = bisect_left(self.bounds, first)
             high = bisect_right(self.bounds, end)
-            # At an odd place, the bound lies within a range that is there already.
+            # A bound at an odd index falls inside an existing range, so the ranges merge and the
+            # bound is dropped.
             added = [bound for bound, place in ((first, low), (end, high)) if place % 2 == 0]
             self.bounds[low:high] = added
 
@@ -119,7 +120,9 @@ class _Ranges:
 
 
 def _has_distinct_keys(ops: tuple[Op, ...]) -> bool:
-    """Tell whether each operation is about another single key, which is quicker to check."""
+    """Return whether each operation uses a different single key, which rules out duplicates
+    cheaply.
+    """
     names = {
         op.key for op in ops if not isinstance(op, Txn) and (isinstance(op, Put) or not op.end)
     }
@@ -129,7 +132,8 @@ def _has_distinct_keys(ops: tuple[Op, ...]) -> bool:
 def _changed(ops: tuple[Op, ...]) -> tuple[set[bytes], _Ranges]:
     """Return the keys that ``ops`` store, and the ranges that they delete.
 
-    Both branches of a nested transaction may store the same key.  Raises _DuplicateKey.
+    Raise _DuplicateKey if a key could be changed twice.  The two branches of a nested transaction
+    may store the same key, because only one of them runs.
     """
     stored: set[bytes] = set()
     deleted = _Ranges()

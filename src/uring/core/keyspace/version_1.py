@@ -1,7 +1,8 @@
-"""The rules for entries that were proposed before cluster version 2.
+"""The rules for applying log entries that were proposed under cluster version 1.
 
-The effect of a log entry never changes, so the results here must stay those of release 0.1.0.
-That release limited each operation, but not their sum.
+Replaying a log entry must always have the same effect, so this module must keep producing the same
+results as release 0.1.0.  That release limited each operation separately, but not the transaction
+as a whole.
 """
 
 from __future__ import annotations
@@ -38,14 +39,15 @@ DELETED_BYTES_MAX = 32 << 20
 RANGE_BYTES_MAX = 64 << 20
 UNLIMITED = Budget(maxsize, maxsize)
 UNKEPT_READS = Budget(2_000_000, 1 << 30)
-"""The limit for ranges whose results are not stored, and so cannot make replicas differ.  Nodes of
-this release never propose that much, and a log with such an entry could not be applied."""
+"""The budget for ranges whose results are not stored for an idempotency key.  Limiting these reads
+cannot make replicas diverge.  Current nodes never propose such large reads, but without a limit, a
+log that contains one could not be applied."""
 
 
 def apply(
     transaction: Transaction, command: Txn, batch: Batch, is_kept: bool = False
 ) -> TxnResult | Refused:
-    """Apply a transaction or refuse it.  ``is_kept`` tells whether the result will be stored."""
+    """Apply or reject a transaction.  Pass ``is_kept`` if its result is stored for idempotency."""
     batch.work.parts += txn_validation.count_parts(command)
     wrong = txn_validation.problem(command)
     if wrong:
@@ -63,7 +65,7 @@ def apply(
 
 
 def _chosen(command: Txn, outcomes: Iterator[bool]) -> Iterator[Op]:
-    """Yield the operations that will be carried out."""
+    """Yield the operations that will run, given the outcomes of the comparisons."""
     for op in command.then if next(outcomes) else command.otherwise:
         if type(op) is Txn:
             yield from _chosen(op, outcomes)
@@ -72,7 +74,7 @@ def _chosen(command: Txn, outcomes: Iterator[bool]) -> Iterator[Op]:
 
 
 def _conflict(state: Readable, ops: Iterator[Op]) -> str:
-    """Return why the state does not allow ``ops``, or nothing."""
+    """Return an error message if ``ops`` cannot run in this state, or else an empty string."""
     attached: Counter[int] = Counter()
     size = 0
     for op in ops:
@@ -96,7 +98,7 @@ def _conflict(state: Readable, ops: Iterator[Op]) -> str:
 
 @define(eq=False)
 class _Run(txn.Run):
-    """Carries out operations that were checked before."""
+    """Runs operations without checking limits on changes, because _conflict() already has."""
 
     def read(self, op: Range, revision: int) -> RangeResult:
         try:
@@ -118,7 +120,8 @@ def end_lease(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
     size = 0
     for item in leases.attached(transaction, leases.keys_of(transaction, lease.id), batch.work):
         size += len(item.record)
-        if size > DELETED_BYTES_MAX:  # the history can store the rest only at another revision
+        # One revision's history record cannot hold more, so delete the rest at the next revision.
+        if size > DELETED_BYTES_MAX:
             batch.revision = keys.delete_all(transaction, part, batch).revision
             part = []
             size = len(item.record)

@@ -1,6 +1,7 @@
-"""Counting the work of commands and queries, so that it can be limited.
+"""Measures and limits the work that commands and queries do.
 
-Work is counted in keys and bytes, never in time: every replica must stop at the same place.
+Work is measured in keys and bytes rather than time, because every replica must stop at exactly the
+same point.
 """
 
 from __future__ import annotations
@@ -14,45 +15,50 @@ from msgspec import Struct
 from uring.core.keyspace.state import Readable
 
 CHECKED_KEYS, CHECKED_BYTES = 128, 8 << 10
-"""Long work calls :meth:`Work.check` after so many keys, and after each record of this size."""
+"""Scans call :meth:`Work.check` every CHECKED_KEYS keys, and after any record of CHECKED_BYTES or
+more."""
 
 
 class OverBudget(Exception):
-    """A request needs more work than it is allowed."""
+    """A request exceeded its work budget."""
 
 
 class Budget(Struct, frozen=True):
-    """The work that a request is allowed."""
+    """The maximum amount of work that a request may do."""
 
     keys: int
-    """Keys that are visited in ranges.  Those that the request names are limited by its size."""
+    """The number of keys visited in ranges.  Single keys are already limited by the
+    request's size."""
     size: int
-    """Bytes of the names and records that are read."""
+    """The total size in bytes of the names and records read."""
 
 
 @define(eq=False)
 class Work:
-    """Counters of work that was done.  They never decrease."""
+    """Running totals of the work done.  They never decrease."""
 
     parts: int = 0
-    """Commands, and the comparisons and operations in them."""
+    """The number of commands, plus the comparisons and operations in them."""
     alone: int = 0
-    """Commands that were applied on their own, which takes far longer than a plain put."""
+    """The number of commands applied one by one, which is much slower than applying puts
+    in bulk."""
     keys: int = 0
-    """Keys that were visited in ranges, or deleted with their leases."""
+    """The number of keys visited in ranges, or deleted along with their leases."""
     size: int = 0
-    """Bytes of the names and records that were read, replaced or deleted."""
+    """The total size in bytes of the names and records read, replaced or deleted."""
     check_from: int = maxsize
-    """The steps from which :meth:`check` calls ``on_heavy``, once."""
+    """The value of ``steps`` at which :meth:`check` calls ``on_heavy``.  It fires only once."""
     on_heavy: Callable[[], None] = lambda: None
 
     @property
     def steps(self) -> int:
-        """A measure of the time that the work has taken; a step takes some microseconds."""
+        """A deterministic estimate of the time spent.  One step takes a few microseconds."""
         return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
 
     def check(self, coming: int = 0) -> None:
-        """Report work that proves heavy while it is done; ``coming`` steps are about to follow."""
+        """Call ``on_heavy`` if the work so far, plus ``coming`` more steps, reaches
+        ``check_from``.
+        """
         if self.steps + coming >= self.check_from:
             self.check_from = maxsize
             self.on_heavy()
@@ -60,13 +66,13 @@ class Work:
 
 @define(eq=False)
 class Metered:
-    """A state that adds what is read to ``work``, and raises OverBudget if that is too much."""
+    """Wraps a state to count all reads in a Work, and raises OverBudget if they exceed a budget."""
 
     _state: Readable
     _budget: Budget
     _work: Work = field(factory=Work)
     _charges_values: bool = False
-    """Whether the values of keys that are only counted are charged: the disk still reads them."""
+    """Whether key-only scans are also charged for the values, which the disk reads anyway."""
     _keys_max: int = field(init=False)
     _size_max: int = field(init=False)
 
@@ -108,7 +114,7 @@ class Metered:
             yield key
 
     def exempt(self, size: int) -> None:
-        """Do not count ``size`` bytes that were read against the budget, but only as work."""
+        """Exempt ``size`` bytes from the budget.  They still count towards the work totals."""
         self._size_max += size
 
     def _excess(self) -> OverBudget:
