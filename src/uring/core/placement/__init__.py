@@ -1,5 +1,6 @@
-"""Placement of vnodes and partitions on their owners, as pure functions.
+"""Deterministic algorithms that assign vnodes and partitions to their owners.
 
-Start with ``minimal_moves.py``, which finds the fewest moves that give each owner its share.
-``by_load.py`` places partitions whose loads differ.
+Start with ``minimal_moves.py``, which gives each owner its share of a ring with the fewest moves.
+``shares.py`` defines slots and loads, and ``replica_conflicts.py`` defines clashes.  ``by_load.py``
+is a separate algorithm that balances partitions with different loads.
 """

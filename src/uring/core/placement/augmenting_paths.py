@@ -1,10 +1,13 @@
-"""Chains of moves that remove a clash where no exchange of two vnodes does.
+"""Finds a chain of moves that removes a replica clash when no swap of two vnodes can.
 
-A vnode that clashes goes to a node where it does not clash, that node gives another vnode to a
-third node, and so on.  The chain ends when a node gives its vnode to the first one, or when the
-loads permit it to keep one more.  This is an augmenting path, found by breadth-first search.  A
-vnode may also return to its owner before the change, if another one moves instead: the number of
-moves is the same at the end of the chain.
+The clashing vnode moves to a node where it does not clash.  That node now has one vnode too many,
+so it passes another vnode to a third node, and so on.  The chain ends when a vnode reaches the
+first node, which restores all loads, or when the load limits allow the last node to keep the extra
+vnode.  As in bipartite matching, this is an augmenting path, and it is found by breadth-first
+search.
+
+A chain must not change the total number of moves in the rebalance.  A step may move a vnode that
+would have stayed, but only if another step returns a vnode to its original owner.
 """
 
 from __future__ import annotations
@@ -18,29 +21,30 @@ from uring.core.placement.replica_conflicts import PlacementState
 from uring.core.placement.shares import owned
 
 Steps: TypeAlias = tuple[tuple[int, int], ...]
-"""(vnode, its new owner) of each step."""
+"""A sequence of reassignments, each as (vnode, new owner's slot)."""
 
 _Place: TypeAlias = tuple[int, int]
-"""A slot that owns one vnode too many, and the number of moves that the chain has added."""
+"""A search state: the slot that has an extra vnode, and the chain's net number of added moves."""
 
 
 @frozen
 class PathFinder:
     state: PlacementState
     owner_before: Callable[[int], int]
-    """Returns the owner of a vnode before the change."""
+    """Returns the slot that owned a vnode before the rebalance."""
     may_own: Callable[[int, int], bool]
-    """Whether the loads permit a slot to own this many vnodes more."""
+    """Given a slot and a change in its number of vnodes, returns whether its load limits allow
+    that."""
     slots: Sequence[int]
 
     def find(self, vnode: int) -> Steps | None:
-        """Return a chain that begins with ``vnode``, or None if there is none."""
+        """Return a chain of moves that starts with ``vnode``, or None if there is no such chain."""
         owners = self.state.owners
         first = owners[vnode]
         root = (first, 0)
         paths: dict[_Place, Steps] = {root: ()}
         queue = [root]
-        for place in queue:  # it grows meanwhile
+        for place in queue:  # Breadth-first search: the loop appends to the queue.
             slot, added = place
             if place == root:
                 vnodes: Iterable[int] = (vnode,)
@@ -59,7 +63,10 @@ class PathFinder:
     def _next_places(
         self, place: _Place, vnodes: Iterable[int]
     ) -> Iterator[tuple[_Place, tuple[int, int]]]:
-        """Yield where one of ``vnodes`` can go without a clash, each place once."""
+        """Yield each search state that is reachable by moving one of ``vnodes`` without a clash.
+
+        Each state is yielded once, together with the step that leads to it.
+        """
         slot, added = place
         found: set[_Place] = set()
         for vnode in vnodes:

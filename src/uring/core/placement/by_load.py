@@ -1,8 +1,12 @@
-"""Placement of partitions whose loads differ.
+"""Balances partitions with different loads across weighted workers.
 
-The *fullness* of a worker is its load per weight, relative to the best that is possible: the mean,
-or the heaviest partition on the strongest worker if that is more.  All methods are greedy, and
-prefer one heavy partition to many light ones, because each move interrupts work.
+A worker's *level* is its total load divided by its weight.  The *best level* is a lower bound for
+the highest level in any assignment: the mean level, or the level that the heaviest partition alone
+gives the strongest worker, whichever is higher.  A worker's *fullness* is its level divided by the
+best level, so 1.0 is ideal.
+
+A move takes a partition from a *giver* to a *taker*.  All algorithms here are greedy.  They prefer
+moving one heavy partition to moving many light ones, because every move interrupts work.
 """
 
 from __future__ import annotations
@@ -11,23 +15,27 @@ from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 GOAL = 1.05
-"""The fullness to which a worker is relieved."""
+"""The target fullness when partitions are moved off an overloaded worker."""
 FILLED = 0.95
-"""The part of the mean with which a new worker has enough."""
+"""A new worker stops receiving partitions when it reaches this fraction of the mean level."""
 EXCHANGE_ABOVE = 1.12
-"""The fullness above which partitions are exchanged if no single move helps."""
+"""The fullness above which a worker exchanges partitions with another, if no single move helps."""
+# The minimum drop in fullness that justifies an exchange.
 EXCHANGE_GAIN = 0.03
 EXCHANGES_TRIED = 8
-"""The number of partitions, and of other workers, that are tried for an exchange."""
+"""The number of partitions, and of other workers, to consider for an exchange."""
 
 
 def best_level(loads: Collection[float], weights: Collection[int]) -> float:
-    """Return the load per weight that the fullest worker has at least."""
+    """Return a lower bound for the fullest worker's load per weight, in any assignment."""
     return max(sum(loads) / sum(weights), max(loads, default=0.0) / max(weights))
 
 
 class Distribution:
-    """The partitions of workers, which are numbered from 0.  Its methods change ``owners``."""
+    """An assignment of partitions to workers, which its methods improve by updating ``owners``.
+
+    Workers are identified by their index in ``weights``.
+    """
 
     def __init__(
         self,
@@ -37,10 +45,12 @@ class Distribution:
         pinned: Collection[int] = (),
         accepts: Mapping[int, float] | None = None,
     ) -> None:
-        """``loads`` are positive, and include the partitions that have no owner yet.
+        """Start from the assignment in ``owners``, which maps partitions to workers.
 
-        Partitions that are ``pinned`` do not move.  For some workers, ``accepts`` has the highest
-        load of a partition that may move there from another worker.
+        :param loads: The positive load of every partition, including those without an owner.
+        :param pinned: Partitions that must not move.
+        :param accepts: Optional limits by worker: the heaviest partition load that the worker may
+            take over from another worker.
         """
         self.owners = owners
         self._loads = loads
@@ -50,11 +60,11 @@ class Distribution:
         self._mean = sum(loads.values()) / sum(weights)
         self._best = best_level(loads.values(), weights)
         self._levels = [0.0] * len(weights)
-        """The load per weight of each worker."""
+        """Each worker's level: its total load divided by its weight."""
         self._movable: list[list[tuple[float, int]]] = [[] for _ in weights]
-        """The loads and numbers of each worker's partitions, the lightest first."""
+        """Each worker's unpinned partitions, as (load, partition) pairs with the lightest first."""
         self._origins: dict[int, int] = {}
-        """The former owner of each partition that has moved."""
+        """Maps each partition that has moved to its original owner."""
         for part, worker in owners.items():
             self._levels[worker] += loads[part] / weights[worker]
             if part not in pinned:
@@ -67,7 +77,7 @@ class Distribution:
         return max(self._levels) / self._best
 
     def place(self, parts: Iterable[int]) -> None:
-        """Give partitions without an owner to the workers with the most room, heavy ones first."""
+        """Assign unowned partitions, heaviest first, each to the worker that ends up least full."""
         levels = self._levels
         weights = self._weights
         takers = [each for each in self._workers if self._accepts.get(each) != 0] or self._workers
@@ -78,7 +88,7 @@ class Distribution:
             levels[worker] = level
 
     def fill(self, newcomers: Iterable[int]) -> None:
-        """Move partitions from the fullest workers to new ones, until these have their shares."""
+        """Move partitions from the fullest workers to ``newcomers`` until each has its share."""
         levels = self._levels
         takers = list(newcomers)
         givers = [each for each in self._workers if each not in takers]
@@ -96,12 +106,15 @@ class Distribution:
                 givers.remove(giver)
 
     def relieve(self, above: float, moves_max: int) -> None:
-        """Relieve the workers whose fullness is ``above``, by moving up to ``moves_max``."""
+        """Offload workers whose fullness exceeds ``above``, moving at most ``moves_max``
+        partitions.
+        """
         levels = self._levels
         goal = GOAL * self._best
         givers = {each: None for each in self._workers if levels[each] > above * self._best}
         self._origins.clear()
-        for _ in range(4 * moves_max):  # a partition that moves again counts only once
+        # Allow extra iterations, because a partition that moves again counts as only one move.
+        for _ in range(4 * moves_max):
             left = moves_max - len(self._origins)
             if not givers or left <= 0:
                 return
@@ -113,7 +126,9 @@ class Distribution:
                 givers[taker] = None
 
     def _relieve_once(self, giver: int, moves_max: int) -> int | None:
-        """Make one move or exchange, and return the other worker; None if nothing helps."""
+        """Offload ``giver`` with one move or exchange.  Return the taker, or None if
+        nothing helps.
+        """
         levels = self._levels
         others = sorted(self._workers, key=lambda each: self._room(each, self._best), reverse=True)
         takers = [each for each in others if levels[each] < levels[giver]]
@@ -142,11 +157,18 @@ class Distribution:
         return taker
 
     def _room(self, worker: int, level: float) -> float:
-        """Return the load that brings a worker up to ``level``; negative if it is above."""
+        """Return how much load a worker can add before reaching ``level``.  Negative if it is
+        above.
+        """
         return (level - self._levels[worker]) * self._weights[worker]
 
     def _choose(self, giver: int, taker: int, down_to: float, up_to: float) -> int | None:
-        """Return the partition that brings two workers nearest to these levels, if any helps."""
+        """Return the best partition to move from ``giver`` to ``taker``, or None if no move helps.
+
+        The ideal load to move is the smallest that lowers the giver to the level ``down_to``,
+        raises the taker to the level ``up_to``, or makes their levels equal.  The candidates are
+        the giver's two partitions just below and just above that load.
+        """
         levels = self._levels
         weights = self._weights
         movable = self._movable[giver]
@@ -158,22 +180,31 @@ class Distribution:
         place = min(end, bisect_left(movable, (wanted,)))
 
         def gain(load: float) -> float:
-            """Return by how much the fuller one of both gets less full, as a load of the giver."""
+            """Return how far moving ``load`` lowers the higher of the two levels.
+
+            The result is multiplied by the giver's weight, so that it is comparable to a load.
+            """
             return min(
                 load, (levels[giver] - levels[taker] - load / weights[taker]) * weights[giver]
             )
 
         def worth(candidate: tuple[float, int]) -> float:
             load = candidate[0]
-            return gain(load) if load <= room else gain(load) / 2  # the taker may need relief
+            # Discount a move that overfills the taker, which may then need offloading itself.
+            return gain(load) if load <= room else gain(load) / 2
 
         best = max(movable[max(0, place - 1) : min(end, place + 1)], key=worth, default=None)
-        # Partitions that carry almost nothing would all move, and change nothing.
+        # Require a minimum gain.  Otherwise all nearly idle partitions would move, without
+        # improving the balance.
         is_useful = best is not None and gain(best[0]) > wanted / (2 * len(movable) + 8)
         return best[1] if best and is_useful else None
 
     def _exchange(self, part: int, taker: int, returned_max: int) -> tuple[float, list[int]]:
-        """Return the higher level after ``taker`` gets ``part``, and what it returns for that."""
+        """Evaluate giving ``part`` to ``taker`` in exchange for up to ``returned_max`` partitions.
+
+        Return the higher of the two workers' resulting levels (but at least the goal level), and
+        the partitions that the taker would give back.  This does not change the assignment.
+        """
         giver = self.owners[part]
         weights = self._weights
         goal = GOAL * self._best

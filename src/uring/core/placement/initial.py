@@ -1,12 +1,14 @@
-"""The first placement of a ring, without clashes if there can be one.
+"""Computes a ring's initial placement, avoiding replica clashes whenever that is possible.
 
-The ring is divided into as many rounds as the largest load.  The nodes, the largest load first, are
-dealt over the rounds like cards, one vnode for each round in turn.  So no node is twice in a round,
-and its vnodes in consecutive rounds are at least as far apart as the shortest round is long.  That
-is at least ``replicas`` if any placement with these loads has no clashes.
+The ring is divided into consecutive segments called *rounds*, as many as the largest node has
+vnodes.  Each node is listed once for every vnode it should own, largest node first, and this list
+is dealt across the rounds like a deck of cards.  As a result, no node appears twice in a round, and
+a node's vnodes in consecutive rounds are separated by at least the length of the shortest round.
+That length is at least ``replicas`` whenever a clash-free placement with these loads exists.
 
-If all rounds were alike, all vnodes of a node would have the same neighbours, and these could not
-take over any of them without a clash.  Therefore the order within the rounds is varied afterwards.
+Dealing alone makes all rounds alike, so all of a node's vnodes have the same neighbours.  Those
+neighbours could never take over any of the node's vnodes without a clash.  To prevent this, the
+rounds are shuffled afterwards.
 """
 
 from __future__ import annotations
@@ -28,15 +30,15 @@ from uring.core.placement.shares import (
 )
 
 _ORDERS = 31
-"""Different orders of a round."""
+"""The number of precomputed permutations from which each round's order is chosen."""
 _ROTATIONS = 24
-"""Rotations of an order that are tried."""
+"""The number of rotations of a shuffled round to try, to find one that causes no clash."""
 _EXCHANGE_SIZE_MAX = 1 << 16
-"""Vnodes of the largest ring in which single vnodes are exchanged."""
+"""The largest ring, in vnodes, that is shuffled by swapping individual vnodes."""
 
 
 def deal(cards: Owners, rounds: int) -> Owners:
-    """Deal ``cards`` over the rounds, one for each round in turn; return the rounds joined."""
+    """Deal ``cards`` round-robin into ``rounds`` piles, and return the piles concatenated."""
     dealt = unowned(0)
     for number in range(rounds):
         dealt.extend(cards[number::rounds])
@@ -46,7 +48,7 @@ def deal(cards: Owners, rounds: int) -> Owners:
 def initial_owners(
     size: int, replicas: int, nodes: Sequence[NodeShare], wanted: Mapping[int, int]
 ) -> Owners:
-    """Return owners in which each slot has as many vnodes as ``wanted`` says."""
+    """Return a placement in which each slot owns ``wanted[slot]`` vnodes."""
     if replicas == 1:
         return repeated(wanted.items())
     state = PlacementState.of(unowned(size), nodes, replicas)
@@ -58,6 +60,7 @@ def initial_owners(
     largest_first = sorted(wanted.items(), key=lambda load: -load[1])
     state.owners[:] = deal(repeated(largest_first), rounds)
     if size // rounds < 2 * replicas or rounds < 3:
+        # The rounds are too short or too few to be shuffled as a whole.
         _exchange(state)
     else:
         _vary(state.owners, replicas, rounds)
@@ -67,7 +70,7 @@ def initial_owners(
 def _deal_zones(
     state: PlacementState, nodes: Sequence[NodeShare], wanted: Mapping[int, int]
 ) -> Owners:
-    """Deal each zone as if it was one node, and mix the nodes of each zone."""
+    """Deal each zone as if it were a single node, interleaving the nodes within the zone."""
     zones: dict[str, dict[int, int]] = {}
     for node in nodes:
         zones.setdefault(zone_name(node), {})[node.slot] = wanted[node.slot]
@@ -77,7 +80,7 @@ def _deal_zones(
 
 
 def _vary(owners: Owners, replicas: int, rounds: int) -> None:
-    """Reorder each round but the first and the last, so that it does not clash with the others."""
+    """Shuffle every round except the first and last, avoiding clashes at the rounds' boundaries."""
     base, longer = divmod(len(owners), rounds)
     random = Sequence64(len(owners))
     orders = {
@@ -100,11 +103,13 @@ def _vary(owners: Owners, replicas: int, rounds: int) -> None:
                 break
         else:
             if not before.isdisjoint(owners[start : start + tail]):
-                owners[start:end] = array("H", order)  # the local search removes the clashes
+                # No rotation fits, and the unshuffled round clashes too.  The local search will
+                # remove the clashes.
+                owners[start:end] = array("H", order)
 
 
 def _exchange(state: PlacementState) -> None:
-    """Exchange the owners of random vnodes where that causes no clash."""
+    """Shuffle the ring by swapping the owners of random vnodes, unless a swap causes a clash."""
     owners = state.owners
     size = state.size
     random = Sequence64(size)

@@ -1,12 +1,16 @@
-"""Fewer clashes, by exchanges that keep the number of moves and valid loads.
+"""Reduces replica clashes by tabu search, without adding moves or violating load limits.
 
-This is a tabu search.  Each step takes a vnode that clashes, and makes the best of these exchanges:
+Each step picks a clashing vnode, and applies the best *exchange* of the following kinds:
 
-- Two vnodes swap owners, if the number of moves stays the same.
-- A vnode that moves goes to another taker, if the loads permit that.
-- A vnode stays and one of another giver moves instead, or the reverse, if the loads permit that.
+- Two vnodes swap owners, provided that the total number of moves stays the same.
+- A vnode that is moving anyway goes to a different node, if the load limits allow it.
+- A moving vnode stays where it was and another node's vnode moves instead, or the reverse, if the
+  load limits allow it.
 
-The best exchange may add clashes for a while.  At the end, the best state is restored.
+To escape local minima, the search applies the best exchange even if it adds clashes.  The exchanged
+vnodes are then *tabu* for a few steps, so that the exchange is not immediately undone.  At the end,
+the search restores the best placement it has seen.  In small rings, it then tries augmenting paths
+on any remaining clashes.
 """
 
 from __future__ import annotations
@@ -23,25 +27,26 @@ from uring.core.placement.replica_conflicts import PlacementState
 from uring.core.placement.shares import NOBODY, Moves, Owners, owned
 
 _PARTNERS_MAX = 600
-"""Vnodes that are tried as partners of one vnode."""
+"""The maximum number of other vnodes to consider for an exchange with a clashing vnode."""
 _FULL_CHECK_SIZE_MAX = 1 << 16
-"""Vnodes of the largest ring that is searched for clashes outside of the moves."""
+"""The largest ring, in vnodes, that is fully scanned for clashes, rather than only near moves."""
 _PATHS_SIZE_MAX = 1 << 13
-"""Vnodes of the largest ring that is searched for augmenting paths."""
+"""The largest ring, in vnodes, that is searched for augmenting paths."""
 _PATHS_NODES_MAX = 24
-"""Nodes of the largest ring that is searched for augmenting paths.  Larger ones rarely need any."""
+"""The largest ring, in nodes, that is searched for augmenting paths.  Larger ones rarely
+need any."""
 _TABU_STEPS = 8
-"""Steps for which an exchanged vnode is not exchanged again."""
+"""The minimum number of steps before an exchanged vnode may be exchanged again."""
 
 
 @frozen
 class Budget:
-    """The limits of one search."""
+    """Limits on the effort that one search may spend."""
 
     idle_steps: int = 1000
-    """Steps without an improvement after which the search ends."""
+    """The search stops after this many consecutive steps without an improvement."""
     exchanges: int = 400_000
-    """Exchanges that are evaluated.  The default takes about a second."""
+    """The maximum number of exchanges to evaluate.  The default takes about a second."""
     uses_paths: bool = True
 
 
@@ -55,10 +60,11 @@ def reduce_clashes(
     limits: Mapping[int, tuple[int, int]],
     budget: Budget = _BUDGET,
 ) -> None:
-    """Improve ``moves`` and the owners in ``state``, which must agree.
+    """Reduce clashes by updating ``state.owners`` and ``moves`` in place.
 
-    ``before`` is the owners before the change, or None if the ring had none.  ``limits`` is slot ->
-    (fewest, most) vnodes of every node after the change.
+    :param moves: The moves so far, which must already be applied to ``state.owners``.
+    :param before: The owners before the rebalance, or None for a new ring.
+    :param limits: Maps each remaining node's slot to its (minimum, maximum) number of vnodes.
     """
     search = _Search(state, moves, before, limits, budget)
     search.find_clashes()
@@ -74,21 +80,21 @@ class _Search:
     limits: Mapping[int, tuple[int, int]]
     budget: Budget
     costs: dict[int, int] = field(factory=dict, init=False)
-    """Vnode that clashes -> the cost of its clashes."""
+    """Maps each clashing vnode to the cost of its clashes."""
     _total: int = field(default=0, init=False)
     _best: int = field(default=0, init=False)
     """The lowest total cost so far."""
     _since_best: list[tuple[int, int]] = field(factory=list, init=False)
-    """(vnode, previous owner) of each change since the lowest cost."""
+    """An undo log of (vnode, previous owner), for returning to the best placement so far."""
     _loads: Counter[int] = field(factory=Counter, init=False)
     _random: Sequence64 = field(factory=lambda: Sequence64(1), init=False)
     _tabu: dict[int, int] = field(factory=dict, init=False)
-    """Vnode -> the last step in which it must not be exchanged."""
+    """Maps each recently exchanged vnode to the last step at which it is still tabu."""
     _evaluated: int = field(default=0, init=False)
     _sorted_moves: list[int] | None = field(default=None, init=False)
 
     def find_clashes(self) -> None:
-        """Find the vnodes that clash; in a large ring, only near those that move."""
+        """Compute the initial costs.  In a large ring, check only the area around moved vnodes."""
         state = self.state
         owners = self.state.owners
         if self.before is None or state.size <= _FULL_CHECK_SIZE_MAX:
@@ -99,7 +105,7 @@ class _Search:
         self._best = self._total
 
     def run(self) -> None:
-        """Search until nothing clashes or the limits are reached."""
+        """Search until no clashes remain or the budget is exhausted."""
         self._loads = Counter(self.state.owners)
         self._exchange()
         is_small = self.state.size <= _PATHS_SIZE_MAX and len(self.limits) <= _PATHS_NODES_MAX
@@ -108,7 +114,9 @@ class _Search:
                 self._exchange()
 
     def _use_path(self) -> bool:
-        """Remove one clash by an augmenting path; False if none helps."""
+        """Apply the first augmenting path that lowers the cost, and return whether there
+        was one.
+        """
         paths = PathFinder(self.state, self._owner_before, self._may_own, list(self.limits))
         for vnode in sorted(self.costs):
             steps = paths.find(vnode)
@@ -120,7 +128,7 @@ class _Search:
         return False
 
     def _exchange(self) -> None:
-        """Make the best exchanges until nothing clashes or the limits are reached."""
+        """Run the tabu search, then restore the best placement that it found."""
         step = idle = 0
         budget = self.budget
         self._tabu.clear()
@@ -137,7 +145,9 @@ class _Search:
         self._restore_best()
 
     def _is_best(self) -> bool:
-        """Tell whether the cost is lower than ever before, and remember the state if so."""
+        """Return whether the cost is the lowest so far.  If so, make this the placement
+        to restore.
+        """
         if self._total >= self._best:
             return False
         self._best = self._total
@@ -150,7 +160,7 @@ class _Search:
         self._since_best.clear()
 
     def _best_exchange(self, step: int) -> Steps:
-        """Return the best exchange for some vnode that clashes; nothing if there is none."""
+        """Pick a random clashing vnode that is not tabu, and return its best exchange, if any."""
         clashing = list(self.costs)
         start = self._random.below(len(clashing))
         rotated = clashing[start:] + clashing[:start]
@@ -168,7 +178,7 @@ class _Search:
                 best = exchange
                 best_gain = gain
                 if gain >= self.costs[vnode]:
-                    break  # no exchange gains more
+                    break  # This removes the vnode's whole cost, so stop looking.
         return best
 
     # -- possible exchanges ----------------------------------------------------------------------
@@ -177,7 +187,9 @@ class _Search:
         return NOBODY if self.before is None else self.before[vnode]
 
     def _may_own(self, slot: int, more: int) -> bool:
-        """Tell whether ``slot`` may own ``more`` vnodes than now."""
+        """Return whether the load limits allow ``slot`` to gain ``more`` vnodes (may be
+        negative).
+        """
         low, high = self.limits.get(slot, (0, -1))
         return low <= self._loads[slot] + more <= high
 
@@ -190,6 +202,7 @@ class _Search:
         if moves and self._may_own(owner, -1):
             for slot in self.limits:
                 if slot not in (owner, origin) and self._may_own(slot, 1):
+                    # The vnode is moving anyway, so send it to a different node.
                     yield ((vnode, slot),)
         for other in self._partners(vnode):
             taker = owners[other]
@@ -198,8 +211,10 @@ class _Search:
             giver = NOBODY if before is None else before[other]
             unmoved = (owner == origin) + (taker == giver)
             if (taker == origin) + (owner == giver) == unmoved:
+                # Swap the owners.  Equally many of the two vnodes stay with their original owners.
                 yield (vnode, taker), (other, owner)
             elif moves and taker == giver and self._may_own(origin, 1) and self._may_own(taker, -1):
+                # Cancel this vnode's move, and move the other vnode instead.
                 yield (vnode, origin), (other, owner)
             elif (
                 not moves
@@ -207,10 +222,13 @@ class _Search:
                 and self._may_own(owner, -1)
                 and self._may_own(giver, 1)
             ):
+                # Cancel the other vnode's move, and move this vnode instead.
                 yield (vnode, taker), (other, giver)
 
     def _partners(self, vnode: int) -> Iterable[int]:
-        """Return vnodes to exchange with: all of a small ring, some of a large one."""
+        """Return candidates for an exchange: every vnode of a small ring, or a sample of a large
+        one.
+        """
         size = self.state.size
         if size > _PARTNERS_MAX:
             return self._some_partners(vnode)
@@ -235,12 +253,12 @@ class _Search:
     # -- costs -----------------------------------------------------------------------------------
 
     def _gain(self, exchange: Steps) -> int:
-        """Return by how much an exchange lowers the cost of the vnodes in it."""
+        """Return how much an exchange would lower the cost of its vnodes, without applying it."""
         state = self.state
         owners = self.state.owners
         previous = [owners[vnode] for vnode, _ in exchange]
         gain = 0
-        # One after the other, so that a clash between the two is counted once.
+        # Reassign the vnodes one at a time, so that a clash between them is counted only once.
         for vnode, slot in exchange:
             gain += state.cost(vnode, owners[vnode]) - state.cost(vnode, slot)
             owners[vnode] = slot
@@ -266,7 +284,7 @@ class _Search:
         self._update_costs(self._near([vnode]))
 
     def _near(self, vnodes: Iterable[int]) -> list[int]:
-        """Return ``vnodes`` and all that can clash with them, ascending."""
+        """Return ``vnodes`` and all vnodes close enough to clash with them, in ascending order."""
         steps = range(1 - self.state.replicas, self.state.replicas)
         size = self.state.size
         return sorted({(vnode + step) % size for vnode in vnodes for step in steps})

@@ -1,9 +1,15 @@
-"""The strategy "minimal": the fewest possible moves, and among those the fewest clashes.
+"""The "minimal" strategy: move as few vnodes as possible, then minimise replica clashes.
 
-The loads determine how many vnodes each node gives and takes (:mod:`shares`), but not which ones.
-They are chosen all over the ring, each for a node that it does not clash with.  The remaining
-clashes are reduced by exchanges that keep these numbers (:mod:`local_search`).  Without replicas
-there are no clashes; then each node gives its last vnodes, so that nodes own few long ranges.
+A rebalance has three phases:
+
+- :mod:`shares` computes how many vnodes each node must give away or take.  This fixes the number of
+  moves, but not which vnodes move.
+- A greedy pass picks vnodes from all around the ring, and gives each to a node (a *taker*) where it
+  causes no clash, if it finds one.
+- :mod:`local_search` reduces the remaining clashes, without changing the number of moves.
+
+With a single replica, clashes are impossible.  Each node then gives away its last vnodes, so that
+nodes own a few long ranges.
 """
 
 from __future__ import annotations
@@ -31,9 +37,9 @@ from uring.core.placement.shares import (
 from uring.core.placement.too_few_nodes import rebalance_few_nodes
 
 _VNODES_TRIED = 64
-"""Vnodes that are tried at each place where one should be given away."""
+"""The number of consecutive vnodes to try at each position where a vnode should be given away."""
 _TAKERS_TRIED = 8
-"""Nodes that are tried for a vnode."""
+"""The number of takers to try for each vnode."""
 
 
 def rearrange(
@@ -43,13 +49,14 @@ def rearrange(
     replicas: int,
     search: Callable[..., None] = reduce_clashes,
 ) -> Moves:
-    """Change ``owners`` so that ``nodes`` own the ring, and return the moves.
+    """Reassign ``owners`` in place so that ``nodes`` share the ring, and return the moves.
 
-    ``loads`` is slot -> number of vnodes in ``owners``, which may include nodes that are removed.
-    The first nodes of a ring and the removal of the last ones cause no moves.
+    ``loads`` maps each slot to its current number of vnodes, and may include nodes that are being
+    removed.  Adding a ring's first nodes, or removing its last nodes, returns no moves.
 
-    :mod:`uring.raft_node.format1.placement` needs the results of release 0.1.0 from this function,
-    with its own ``search``.  If they have to change, move a copy of the present algorithm there.
+    :mod:`uring.raft_node.format1.placement` calls this function with its own ``search``, and needs
+    exactly the results of release 0.1.0.  Before changing the results, copy the current algorithm
+    to that module.
     """
     size = len(owners)
     if not nodes:
@@ -80,7 +87,7 @@ def rearrange(
 
 
 def _give_last_vnodes(change: Rebalance) -> None:
-    """Let each node give its last vnodes, and each taker get consecutive ones."""
+    """Take each giver's last vnodes, and hand them to the takers in consecutive blocks."""
     give = change.removed | change.give
     given: list[int] = []
     for slot, start, end in reversed(runs(change.state.owners)):
@@ -93,7 +100,7 @@ def _give_last_vnodes(change: Rebalance) -> None:
 
 
 def _replace_removed(change: Rebalance) -> None:
-    """Give the vnodes of removed nodes to nodes that need some."""
+    """Reassign the vnodes of removed nodes to nodes that are below their share."""
     owners = change.state.owners
     vnodes = sorted(vnode for slot in change.removed for vnode in owned(owners, slot))
     for vnode in vnodes:
@@ -106,12 +113,13 @@ def _replace_removed(change: Rebalance) -> None:
 
 
 def _give_surplus(change: Rebalance) -> None:
-    """Move vnodes, evenly around the ring, from nodes with too many to nodes that need some."""
+    """Move vnodes from nodes above their share to nodes below it, spread evenly around the ring."""
     size = change.state.size
     owners = change.state.owners
     give = change.give
     takers = interleaved(change.need)
     count = sum(give.values())
+    # First pass: look for one clash-free move near each of ``count`` evenly spaced positions.
     for number in range(count):
         start = number * size // count
         for vnode in range(start, min(size, start + _VNODES_TRIED)):
@@ -119,6 +127,8 @@ def _give_surplus(change: Rebalance) -> None:
             if give.get(slot, 0) and _give_without_clash(change, vnode, takers):
                 give[slot] -= 1
                 break
+    # Second pass: search all vnodes of each node that still has a surplus.  Accept clashes only if
+    # too few clash-free moves exist.
     middle = size // 2
     for slot in [slot for slot, left in give.items() if left]:
         clashing = []
@@ -135,7 +145,10 @@ def _give_surplus(change: Rebalance) -> None:
 
 
 def _give_without_clash(change: Rebalance, vnode: int, takers: deque[int]) -> bool:
-    """Move ``vnode`` to one of the first takers; False if it clashes with all of them."""
+    """Move ``vnode`` to the first taker that causes no clash, and return whether one was found.
+
+    Only the first few takers are tried.  The chosen entry is removed from ``takers``.
+    """
     for place in range(min(len(takers), _TAKERS_TRIED)):
         slot = takers[place]
         if change.state.cost(vnode, slot) == 0:

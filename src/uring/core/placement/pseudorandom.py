@@ -1,4 +1,4 @@
-"""Pseudorandom numbers that are the same on every replica."""
+"""A seeded pseudorandom number generator that gives the same numbers on every replica."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Clashes: vnodes whose replicas are not all on different nodes.
+"""Detects clashes: placements that put two replicas of a vnode on the same node.
 
-The replicas of a vnode are its owner and the owners of the next vnodes around the ring,
-``replicas`` in all.  Two vnodes *clash* if they are less than ``replicas`` apart and have the same
-owner, because some vnode then has two replicas on one node.  Two owners in one zone are a mild
-clash, if there are enough zones to avoid it.
+A vnode's replicas are stored on its owner and on the owners of the following vnodes, ``replicas``
+nodes in total.  Two vnodes therefore *clash* if they have the same owner and are less than
+``replicas`` positions apart.  If their owners differ but share a zone, that is a *mild* clash,
+provided that there are enough zones to avoid it.
 """
 
 from __future__ import annotations
@@ -18,28 +18,28 @@ from attrs import define, field
 from uring.core.placement.shares import NOBODY, Moves, NodeShare, Owners, zone_name
 
 CLASH = 1 << 16
-"""The cost of a clash.  Mild ones cost 1, and never outweigh it."""
+"""The cost of a clash.  It is high enough to outweigh mild clashes, which cost 1 each."""
 
 
 def chromatic(size: int, replicas: int) -> int:
-    """Return how many nodes with equal loads a ring without clashes needs.
+    """Return the minimum number of equally loaded nodes that a clash-free ring needs.
 
-    A node can own every ``replicas``-th vnode at most.  The result is the chromatic number of the
-    power of a cycle.
+    Without a clash, a node can own at most every ``replicas``-th vnode.  In graph terms, the result
+    is the chromatic number of a power of a cycle.
     """
     return -(-size // (size // replicas))
 
 
 @define
 class PlacementState:
-    """The owners during a change, and the cost of giving a vnode to a node."""
+    """The ring's owners during a rebalance, with the cost function for clashes."""
 
     owners: Owners
     replicas: int
     zones: Mapping[int, int]
-    """Slot -> the number of its zone.  Empty if no two nodes share a zone."""
+    """Maps each slot to its zone number.  Empty if zones cannot cause a mild clash."""
     zones_apart: int = 1
-    """How many neighbours should be in different zones."""
+    """The number of consecutive vnodes whose owners should all be in different zones."""
     size: int = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -47,7 +47,7 @@ class PlacementState:
 
     @classmethod
     def of(cls, owners: Owners, nodes: Sequence[NodeShare], replicas: int) -> PlacementState:
-        """Return the state of a ring with these nodes.  It changes ``owners`` in place."""
+        """Create the state for a ring with these nodes.  ``owners`` is shared, not copied."""
         numbers: dict[str, int] = {}
         zones = {node.slot: numbers.setdefault(zone_name(node), len(numbers)) for node in nodes}
         if len(numbers) == len(nodes) or replicas == 1:
@@ -55,7 +55,7 @@ class PlacementState:
         return cls(owners, replicas, zones, min(replicas, len(numbers)))
 
     def cost(self, vnode: int, slot: int) -> int:
-        """Return the cost of the clashes that ``vnode`` has if ``slot`` owns it."""
+        """Return the total cost of the clashes that ``vnode`` would have if ``slot`` owned it."""
         owners = self.owners
         size = self.size
         clashes = 0
@@ -73,7 +73,7 @@ class PlacementState:
         return clashes * CLASH + mild
 
     def clashing(self) -> list[int]:
-        """Return every vnode that clashes with another one, ascending."""
+        """Return all vnodes that have a clash or a mild clash, in ascending order."""
         zones = array("H", [self.zones.get(slot, NOBODY) for slot in self.owners])
         found: set[int] = set()
         for values, apart in ((self.owners, self.replicas), (zones, self.zones_apart)):
@@ -86,24 +86,24 @@ class PlacementState:
 
 @define
 class Rebalance:
-    """A change in progress: which nodes still give vnodes, and which still need some."""
+    """A rebalance in progress: how many vnodes each node must still give away or receive."""
 
     state: PlacementState
     wanted: Mapping[int, int]
-    """Slot -> the number of vnodes after the change, in the order in which nodes were added."""
+    """Maps each slot to its target number of vnodes, in the order in which the nodes were added."""
     removed: dict[int, int]
-    """Slot of a removed node -> vnodes that it still has to give."""
+    """Maps each removed node's slot to the number of vnodes it must still give away."""
     give: dict[int, int]
-    """Slot of a node that stays -> vnodes that it still has to give."""
+    """Maps each remaining node's slot to the number of surplus vnodes it must still give away."""
     need: dict[int, int]
-    """Slot -> vnodes that it still needs."""
+    """Maps each slot to the number of vnodes it must still receive."""
     moves: Moves = field(factory=dict, init=False)
 
     @classmethod
     def of(
         cls, state: PlacementState, loads: Mapping[int, int], wanted: Mapping[int, int]
     ) -> Rebalance:
-        """Return the change from ``loads`` (slot -> number of vnodes) to ``wanted``."""
+        """Start a rebalance from ``loads`` to ``wanted``.  Both map slots to numbers of vnodes."""
         removed = {slot: load for slot, load in sorted(loads.items()) if slot not in wanted}
         surplus = {slot: loads.get(slot, 0) - want for slot, want in wanted.items()}
         give = {slot: more for slot, more in surplus.items() if more > 0}
@@ -117,7 +117,7 @@ class Rebalance:
 
 
 def _equal(values: Owners, step: int) -> Iterator[int]:
-    """Yield every index whose value is equal to the one ``step`` further around the ring."""
+    """Yield each index ``i`` where ``values[i] == values[i + step]``, wrapping around the ring."""
     return compress(range(len(values)), map(eq, values, values[step:] + values[:step]))
 
 

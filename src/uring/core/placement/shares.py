@@ -1,8 +1,10 @@
-"""The nodes of a ring, the owners of its vnodes, and how many vnodes each node should own.
+"""Represents a ring's owners, and computes how many vnodes each node should own.
 
-Each node has a small number, its slot.  The owners of a ring are an array with the slot of each
-vnode's owner.  All arithmetic is in integers, and ties are broken by the order in which nodes were
-added, so that every replica gets the same result.
+Each node is identified by a small integer, its *slot*.  A ring's *owners* are an array that holds
+the owner's slot for each vnode.  A node's *load* is the number of vnodes it owns.
+
+To give every replica the same result, all arithmetic uses integers, and ties are broken by the
+order in which the nodes were added.
 """
 
 from __future__ import annotations
@@ -16,35 +18,35 @@ from typing import TypeAlias
 from attrs import frozen
 
 NOBODY = 0xFFFF
-"""The slot of vnodes without an owner."""
+"""The placeholder slot for a vnode that has no owner."""
 
 Owners: TypeAlias = "array[int]"
 Moves: TypeAlias = dict[int, int]
-"""Vnode -> the slot of its new owner."""
+"""Maps each moved vnode to the slot of its new owner."""
 
 
 @frozen
 class NodeShare:
-    """A node, and what determines its share of the ring."""
+    """A node's slot, and the settings that determine its share of the ring."""
 
     slot: int
     weight: int = 1
     zone: str = ""
-    """If empty, the node has a zone of its own."""
+    """The node's failure zone.  If empty, the node is treated as being alone in its own zone."""
 
 
 def zone_name(node: NodeShare) -> str:
-    """Return a name for the zone of a node that differs from that of every other zone."""
+    """Return a unique name for the node's zone, even if the node has no explicit zone."""
     return f"z{node.zone}" if node.zone else f"n{node.slot}"
 
 
 def unowned(size: int) -> Owners:
-    """Return the owners of a ring without nodes."""
+    """Return an owners array of ``size`` vnodes, all without an owner."""
     return array("H", (NOBODY,)) * size
 
 
 def repeated(counts: Iterable[tuple[int, int]]) -> Owners:
-    """Return each slot as often as the number beside it says."""
+    """Expand (slot, count) pairs into an array that contains each slot ``count`` times in a row."""
     owners = unowned(0)
     for slot, count in counts:
         owners.extend(array("H", (slot,)) * count)
@@ -74,19 +76,20 @@ def owned(owners: Owners, slot: int, start: int = 0) -> Iterator[int]:
 
 
 def bounds(size: int, nodes: Sequence[NodeShare]) -> list[tuple[int, int]]:
-    """Return the fewest and the most vnodes of each node: its share by weight, down and up."""
+    """Return each node's (minimum, maximum) load: its weighted share, rounded down and up."""
     total = sum(node.weight for node in nodes)
     shares = [divmod(size * node.weight, total) for node in nodes]
     return [(share, share + (rest > 0)) for share, rest in shares]
 
 
 def targets(size: int, nodes: Sequence[NodeShare], loads: Mapping[int, int]) -> dict[int, int]:
-    """Return slot -> how many vnodes it should own so that as few as possible move.
+    """Return each slot's target number of vnodes, chosen so that as few vnodes as possible move.
 
-    ``loads`` is how many each slot owns now.  Every node keeps as many as its bounds allow.  If
-    that is more than the ring has, some nodes with a surplus give one more; if it is less, some
-    nodes that need vnodes get one more.  Neither adds a move, so no other valid loads need fewer.
-    Nodes that were added earlier get more.
+    ``loads`` maps each slot to its current number of vnodes.  Each load is first clamped to the
+    node's bounds.  If the total then exceeds the ring's size, some nodes are rounded down; if it
+    falls short, some are rounded up.  These adjustments only balance vnodes that have to move
+    anyway, so no other valid targets need fewer moves.  Ties favour the nodes that were added
+    first.
     """
     limits = bounds(size, nodes)
     wanted = [
@@ -106,7 +109,7 @@ def targets(size: int, nodes: Sequence[NodeShare], loads: Mapping[int, int]) -> 
 
 
 def fewest_moves(size: int, nodes: Sequence[NodeShare], loads: Mapping[int, int]) -> int:
-    """Return how many vnodes must move at least."""
+    """Return the minimum number of vnodes that must move for every node to have its share."""
     if not nodes:
         return 0
     wanted = targets(size, nodes, loads)
@@ -114,7 +117,7 @@ def fewest_moves(size: int, nodes: Sequence[NodeShare], loads: Mapping[int, int]
 
 
 def interleaved(counts: Mapping[int, int]) -> deque[int]:
-    """Return each slot as often as ``counts`` says, evenly mixed."""
+    """Return a sequence that contains each slot ``counts[slot]`` times, spread out evenly."""
     places = sorted(
         ((2 * number + 1) * (1 << 32) // (2 * count), order, slot)
         for order, (slot, count) in enumerate(counts.items())

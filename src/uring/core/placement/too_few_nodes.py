@@ -1,10 +1,13 @@
-"""Placement while there are fewer nodes than a ring without clashes needs.
+"""Places vnodes while the ring has too few nodes to avoid replica clashes.
 
-Clashes cannot be avoided yet.  But the vnodes are placed so that the fewest moves are enough to
-remove all clashes when the last missing node is added.  For this purpose, the vnodes are divided
-into as many classes as nodes are needed, so that two vnodes of one class never clash.  Each node
-has a home class, which it keeps, and the nodes share the remaining classes evenly.  The last
-missing node then gets a whole class, of which each other node owns as much as it must give.
+Clashes are unavoidable at this stage.  The goal is to prepare for the last missing node, so that
+adding it removes all clashes with only the minimum number of moves.
+
+The vnodes are divided into *classes*, one for each node that a clash-free ring needs, such that two
+vnodes in the same class never clash.  Each node has a *home class* whose vnodes it keeps, and the
+nodes share the remaining classes evenly.  When the last node is added, one shared class is left.
+The new node takes that whole class, which is exactly the surplus that the other nodes must give
+away.
 """
 
 from __future__ import annotations
@@ -20,16 +23,16 @@ from uring.core.placement.replica_conflicts import Rebalance, chromatic
 from uring.core.placement.shares import Owners
 
 Members: TypeAlias = dict[tuple[int, int], list[int]]
-"""(class, owner before the change) -> vnodes that have not moved, ascending."""
+"""Maps (class, original owner's slot) to the vnodes that have not moved yet, in ascending order."""
 
 
 def classes(size: int, count: int) -> Owners:
-    """Return the class of every vnode; there are ``count`` classes of about the same size."""
+    """Divide the ring into ``count`` classes of about equal size, and return each vnode's class."""
     return deal(array("H", [card * count // size for card in range(size)]), -(-size // count))
 
 
 def rebalance_few_nodes(change: Rebalance) -> None:
-    """Choose the moves of a change."""
+    """Choose the vnodes to move, keeping each node's home class together as far as possible."""
     state = change.state
     count = chromatic(state.size, state.replicas)
     members: Members = defaultdict(list)
@@ -45,6 +48,7 @@ def rebalance_few_nodes(change: Rebalance) -> None:
                 kept = homes.get(giver, -1)
                 others = [number for number in homes.values() if number not in (own, kept)]
                 share = min(change.need[slot], -(-given * part // whole))
+                # Take from the receiver's home class first, and from the giver's home class last.
                 vnodes = _choose(members, giver, ([own], shared, others, [kept]), share)
                 for vnode in vnodes:
                     change.move(vnode, slot)
@@ -53,7 +57,10 @@ def rebalance_few_nodes(change: Rebalance) -> None:
 
 
 def _home_classes(slots: Sequence[int], members: Members, count: int) -> dict[int, int]:
-    """Return slot -> its home class: the one of which it owns most, the largest first."""
+    """Map each slot to a distinct home class, preferring the class in which it owns most vnodes.
+
+    The assignment is greedy: the largest holdings are matched first.
+    """
     order = {slot: place for place, slot in enumerate(slots)}
     ranked = sorted(
         (-len(vnodes), order[slot], number)
@@ -71,7 +78,9 @@ def _home_classes(slots: Sequence[int], members: Members, count: int) -> dict[in
 def _choose(
     members: Members, giver: int, preferences: Iterable[Sequence[int]], count: int
 ) -> list[int]:
-    """Take ``count`` vnodes of ``giver``, from the first classes in ``preferences`` if possible."""
+    """Take ``count`` of the giver's vnodes, trying each group of classes in ``preferences`` in
+    turn.
+    """
     chosen: list[int] = []
     for numbers in preferences:
         lists = [members.get((number, giver), []) for number in numbers]
