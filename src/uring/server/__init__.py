@@ -1,4 +1,9 @@
-"""The Twisted plugin: options, start and stop, systemd, logs, restore and recovery.
+"""The Twisted plugin that runs a node, and the APIs that the node serves.
 
-Start with ``service.py``, which creates all objects of a node.
+The modules here handle options, startup and shutdown, systemd, logging, restore and recovery.
+``api`` contains the client-facing APIs (REST, WebSocket and etcd) and the dashboard.
+``deployment`` contains files for operators: a sample configuration, systemd units, Prometheus rules
+and a Grafana dashboard.
+
+Start with ``service.py``, which creates and connects all of a node's components.
 """

@@ -1,9 +1,10 @@
-"""A new admin token for a cluster that has lost all others.
+"""Recovery for a cluster whose admin tokens have all been lost.
 
-``uring recover --admin-token`` prints a new token, and stores its digest in a file in the data
-directory.  When the node starts, it reads the file, adds the token through the log and removes the
-file.  This gives nobody new rights: a user who can write to the data directory can change all data
-anyway (docs/reference/security.md).  All other tokens remain, and the cluster stays protected.
+``uring recover --admin-token`` prints a new token and writes its digest to a file in the data
+directory.  On startup, the node reads the file, adds the token through the Raft log, and deletes
+the file.  This grants no new privileges, because a user who can write to the data directory can
+already change any data (docs/reference/security.md).  Existing tokens stay valid, and
+authentication stays enabled.
 """
 
 from __future__ import annotations
@@ -32,13 +33,13 @@ from uring.errors import UringError
 from uring.raft_node.store.directory import has_data
 
 FILE = "admin-token"
-"""The name of the file in the data directory."""
+"""The name of the token file inside the data directory."""
 RETRY_SECONDS = 1.0
 FILE_BYTES_MAX = 4096
 
 
 class TokenFileError(ValueError):
-    """The file cannot be used; the text is one line that says what to do."""
+    """The token file is unusable.  The message is one line that says how to fix it."""
 
 
 class _Content(Struct, frozen=True, forbid_unknown_fields=True):
@@ -47,9 +48,9 @@ class _Content(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def create(data_dir: Path) -> str:
-    """Create and return a token for the node in ``data_dir``.
+    """Generate an admin token, write its digest to ``data_dir``, and return the token.
 
-    Raises TokenFileError, OSError.
+    Raises TokenFileError or OSError.
     """
     if not has_data(data_dir):
         raise TokenFileError(f"{data_dir}: not a node's data directory; add --data-dir DIR")
@@ -60,7 +61,8 @@ def create(data_dir: Path) -> str:
     descriptor = os.open(partial, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600)
     with os.fdopen(descriptor, "wb") as file:
         owner = data_dir.stat()
-        if os.geteuid() == 0:  # the node runs as the owner of its data
+        # The node runs as the data directory's owner and must be able to read the file.
+        if os.geteuid() == 0:
             os.fchown(descriptor, owner.st_uid, owner.st_gid)
         file.write(msgspec.json.encode(_Content(name, digest(secret).hex())))
         file.flush()
@@ -70,7 +72,10 @@ def create(data_dir: Path) -> str:
 
 
 def read(data_dir: Path) -> Token | None:
-    """Return the token without its secret, None if there is no file.  Raises TokenFileError."""
+    """Return the token (without its secret) from the token file, or None if there is no file.
+
+    Raises TokenFileError if the file is invalid or other users can write to it.
+    """
     path = data_dir / FILE
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
@@ -94,17 +99,17 @@ def read(data_dir: Path) -> Token | None:
 
 @define
 class TokenRecovery:
-    """Adds the token to the cluster, and then removes the file."""
+    """Adds the token from the token file to the cluster, then deletes the file."""
 
     _engine: Engine
     _clock: IReactorTime
     _path: Path
-    """The file with the digest of the token."""
+    """The path of the token file."""
     _token: Token
     log: Logger = field(factory=lambda: Logger(namespace="uring.security"))
 
     def start(self) -> Deferred[None]:
-        """Try until the token is added."""
+        """Add the token, retrying until the cluster accepts it."""
         return Deferred.fromCoroutine(self._add())
 
     async def _add(self) -> None:
@@ -117,8 +122,9 @@ class TokenRecovery:
             except UringError as error:
                 if str(error) != last:
                     last = str(error)
-                    self.log.warn("{file} waits: {reason}", file=file, reason=last)
+                    self.log.warn("cannot apply {file} yet: {reason}", file=file, reason=last)
             await deferLater(self._clock, RETRY_SECONDS)
-        self.log.warn("added token {id} of role admin from {file}", id=self._token.id, file=file)
-        with suppress(OSError):  # the next start will not add a second token
+        self.log.warn("added admin token {id} from {file}", id=self._token.id, file=file)
+        # A leftover file is harmless: the next start won't add the same token twice.
+        with suppress(OSError):
             self._path.unlink()

@@ -1,4 +1,4 @@
-"""The part of a service that does not depend on where the data is: the APIs and their ports."""
+"""The base service that serves the APIs, whether the data is stored locally or in etcd."""
 
 from __future__ import annotations
 
@@ -30,20 +30,22 @@ from uring.server.startup_checks import listen
 from uring.utils.reactor.fair_share import FairShare
 
 RELOAD_SECONDS = 24 * 3600.0
-"""How often the certificates are read again, which also warns of those that expire soon."""
+"""The interval for reloading certificates even if unchanged, which repeats any expiry warnings."""
 RENEWAL_SECONDS = 1.0
-"""How often the node looks whether the files of the certificates have changed."""
+"""The interval for checking whether the certificate files have changed."""
 
 
 class Component(Service):
-    """Calls functions when it starts and stops.  The one for the stop may return a Deferred."""
+    """A service built from ``start`` and ``stop`` callbacks.  ``stop`` may return a Deferred."""
 
     def __init__(
         self, start: Callable[[], object] | None = None, stop: Callable[[], Any] | None = None
     ) -> None:
         self._start = start
         self._stop = stop
-        self.running = start is None  # what is already open must be closed after a failed start
+        # Without a start callback, the resource is already open.  Mark it as running so that it is
+        # closed even if startup fails.
+        self.running = start is None
 
     def startService(self) -> None:
         super().startService()
@@ -56,10 +58,11 @@ class Component(Service):
 
 
 class ApiService(MultiService):
-    """Starts its components in order, and stops them one by one in the reverse order."""
+    """Starts its components in order, and stops them one at a time in reverse order."""
 
     log_namespace = "uring"
-    """Clients can read the warnings of these loggers, but not those of the program around them."""
+    """Only warnings logged under this namespace are shown to clients.  This keeps the log of a
+    program that embeds the node private."""
 
     def __init__(self, settings: Settings, reactor: Any) -> None:
         super().__init__()
@@ -70,12 +73,12 @@ class ApiService(MultiService):
         self._ports: list[IListeningPort] = []
         self._warnings = RecentWarnings(reactor.seconds, self.log_namespace)
         self.on_failure: Callable[[str], object] = lambda reason: self.stopService()
-        """Stops the service after a fatal error."""
+        """Called with the reason after a fatal error.  By default, it stops the service."""
 
     # -- starting --------------------------------------------------------------------------------
 
     def startService(self) -> None:
-        """Start all components.  Raises StoreFailed, DirectoryError and ValueError."""
+        """Start all components.  Raises StoreFailed, DirectoryError or ValueError."""
         self._started_at = self.reactor.seconds()
         globalLogPublisher.addObserver(self._warnings)
         self._limits = fit_limits(self.settings.limits, present_limit())
@@ -87,24 +90,24 @@ class ApiService(MultiService):
         super().startService()
 
     def _open(self) -> None:
-        """Read the certificates."""
+        """Load the certificates, and warn about any that clients or peers would reject."""
         self.security = secure(self.settings, self.reactor)
         self._address = advertised(self.settings.advertise or self.settings.endpoint)
         for objection in objections(self.settings, self.security):
             self.log.warn("{text}", text=objection.text)
 
     def reload_certificates(self, only_changed: bool = False) -> None:
-        """Read the certificates again, and let clients use the new names in them."""
+        """Reload the certificates, and add any new host names in them to the allowed hosts."""
         self.security.reload(only_changed)
         self._site.allowed_hosts |= self.security.names()
         self.engine.measures.certificates = self.security.expiries()
 
     def _create(self) -> None:
-        """Create the components, and add them in the order in which they start."""
+        """Create the components and add them in startup order."""
         raise NotImplementedError
 
     def release_caches(self) -> None:
-        """Free memory after a load."""
+        """Drop caches to free memory after a period of high load."""
 
     def _add(
         self, start: Callable[[], object] | None = None, stop: Callable[[], Any] | None = None
@@ -112,10 +115,10 @@ class ApiService(MultiService):
         self.addService(Component(start, stop))
 
     def _add_timer(self, seconds: float, work: Callable[[], object], now: bool = True) -> None:
-        """Call ``work`` periodically.
+        """Call ``work`` every ``seconds`` while the service is running.
 
-        Unlike TimerService, a stop does not wait for the Deferred of ``work``: without a quorum, a
-        request takes longer than the process has for its stop.
+        TimerService isn't used because it waits for the Deferred from ``work`` when it stops.
+        Without a quorum, a pending request would take longer than the shutdown timeout allows.
         """
         timer = LoopingCall(work)
         timer.clock = self.reactor
@@ -144,9 +147,10 @@ class ApiService(MultiService):
         return self._site
 
     def _listen(self, site: UringSite, peers: Any = None) -> None:
-        """Listen at all endpoints.  Raises ValueError if that fails.
+        """Listen on all endpoints.  Raises ValueError on failure.
 
-        ``peers`` is the factory for the connections of other nodes, which use the first endpoint.
+        ``peers`` is the factory for connections from other nodes, which only the main endpoint
+        accepts.
         """
         settings = self.settings
         reactor = self.reactor
@@ -169,7 +173,7 @@ class ApiService(MultiService):
         return DeferredList([maybeDeferred(port.stopListening) for port in self._ports])
 
     def _create_ring(self, engine: Engine, size: int) -> None:
-        """Create the ring when there is a leader, unless it exists already."""
+        """Create the ring if it doesn't exist, retrying until the cluster has a leader."""
 
         def failed(failure: Failure) -> None:
             failure.trap(UringError)
@@ -182,19 +186,19 @@ class ApiService(MultiService):
     # -- stopping --------------------------------------------------------------------------------
 
     def stopService(self) -> Deferred[None]:
-        """Stop the components.  The service cannot be started again."""
+        """Stop the components.  The service can't be restarted."""
         Service.stopService(self)
         globalLogPublisher.removeObserver(self._warnings)
         return Deferred.fromCoroutine(self._stop_components())
 
     async def _stop_components(self) -> None:
         for service in reversed(list(self)):
-            if service.running:  # a start may have failed
+            if service.running:  # After a failed startup, some components were never started.
                 await maybeDeferred(service.stopService)
 
     async def _close_site(self, site: UringSite) -> None:
         site.close()
-        await deferLater(self.reactor, 0.01)  # send the last responses
+        await deferLater(self.reactor, 0.01)  # Give the reactor time to send the final responses.
 
     def fail_stop(self, reason: str) -> None:
         """Stop the node after a fatal error."""

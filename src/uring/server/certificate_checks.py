@@ -1,4 +1,4 @@
-"""Checks whether clients and other nodes would accept the certificates of a node."""
+"""Checks that predict whether clients and peers will accept a node's certificates."""
 
 from __future__ import annotations
 
@@ -24,11 +24,15 @@ _PEER = {**_SERVER, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 class Objection:
     text: str
     is_certain: bool
-    """False if clients may use other names for the node, which it cannot know."""
+    """Whether the certificate is sure to be rejected.  False if clients might connect through a
+    host name that the node doesn't know about."""
 
 
 def objections(settings: Settings, security: Security) -> list[Objection]:
-    """Return why certificates would be refused.  Raises ValueError if one cannot be read."""
+    """Return the reasons why clients or peers would reject the node's certificates.
+
+    Raises ValueError if a certificate can't be read.
+    """
     found: list[Objection] = []
     if security.peer_tls is not None:
         found += _usages(security.peer_tls.files, _PEER, "other nodes")
@@ -39,10 +43,11 @@ def objections(settings: Settings, security: Security) -> list[Objection]:
 
 
 def _hosts(settings: Settings, endpoint: str) -> list[str]:
-    """Return the names by which clients are told, or allowed, to reach an endpoint."""
+    """Return the host names that clients may use for ``endpoint``: advertised or allowed."""
     host = parse(advertised(settings.advertise or settings.endpoint))[0]
     if endpoint != settings.endpoint:
-        with suppress(ValueError):  # it listens at all addresses
+        # A wildcard address can't be advertised, so fall back to the main endpoint's host.
+        with suppress(ValueError):
             host = parse(advertised(endpoint))[0]
     return list(dict.fromkeys([canonical(host), *settings.allow_hosts]))
 
@@ -70,7 +75,10 @@ def _is_ip(host: str) -> bool:
 
 
 def _is_for(certificate: x509.Certificate, host: str) -> bool:
-    """Match as the clients do.  An IP address needs an entry of its own kind."""
+    """Return whether ``certificate`` is valid for ``host``, using the same rules as clients.
+
+    An IP address only matches an IP entry in subjectAltName, never a DNS entry.
+    """
     if _is_ip(host):
         return host in alternative_names(certificate, x509.IPAddress)
     label, _, domain = host.partition(".")
@@ -85,7 +93,7 @@ def _usages(
     try:
         usages = extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
-        return  # it is valid for all uses
+        return  # Without this extension, the certificate is valid for any usage.
     if missing := [name for name, usage in needed.items() if usage not in usages]:
         yield Objection(
             f"{files.certificate}: {who} will refuse it; add {' and '.join(missing)} to its "

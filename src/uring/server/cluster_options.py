@@ -1,4 +1,4 @@
-"""The options with which nodes form a secure cluster by themselves; see ``uring init``."""
+"""Parsing of the options that let nodes form a secure cluster unattended (``uring init``)."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _TOKEN_DIGEST = re.compile(r"([0-9a-f]{16}):([0-9a-f]{64})")
 
 
 def initial_members(text: str) -> dict[int, str]:
-    """Return the addresses in the value of --initial-cluster, by ID.  Raises ValueError."""
+    """Parse --initial-cluster into a mapping from node ID to address.  Raises ValueError."""
     members: dict[int, str] = {}
     for entry in map(str.strip, text.split(",")):
         found = _MEMBER.fullmatch(entry)
@@ -48,9 +48,9 @@ def initial_peers(text: str, node_id: int, bootstrap: bool) -> list[str]:
 
 
 def token_digest(text: str) -> tuple[str, bytes]:
-    """Return the ID and the digest in the value of --initial-token.  Raises ValueError."""
+    """Parse --initial-token into the token's ID and digest.  Raises ValueError."""
     found = _TOKEN_DIGEST.fullmatch(text)
-    if found is None:  # the value is not shown, because it may be the token itself
+    if found is None:  # Don't include the value in the message: it may be the secret token itself.
         raise ValueError(
             "--initial-token takes ID:DIGEST, never the token itself: the 16 hexadecimal digits "
             "before its dot, and the SHA-256 of the text after it"
@@ -59,7 +59,10 @@ def token_digest(text: str) -> tuple[str, bytes]:
 
 
 def with_certificate(endpoint: str | None, certificate: str | None, key: str | None) -> str | None:
-    """Return ``endpoint`` with these files if it is for TLS, and names no files of its own."""
+    """Add ``certificate`` and ``key`` to an ``ssl:`` endpoint that doesn't specify its own.
+
+    Any other endpoint is returned unchanged.
+    """
     if endpoint is None or certificate is None or key is None:
         return endpoint
     if not endpoint.startswith("ssl:") or re.search(r":(certKey|privateKey)=", endpoint):

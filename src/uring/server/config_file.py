@@ -1,7 +1,7 @@
-"""Options from a TOML file and from the environment, converted to command line arguments.
+"""Reads options from a TOML file and the environment, as command-line arguments.
 
-The command line has precedence over ``URING_...`` variables, and these over the file.  Lists, such
-as that of peers, are not merged.
+The command line overrides ``URING_...`` variables, which override the file.  A list option, such as
+the peers, is replaced as a whole rather than merged.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ class Kind(Enum):
 
 
 Known: TypeAlias = Mapping[str, Kind]
-"""All options, without dashes."""
+"""Maps each option's name (without the leading dashes) to its kind."""
 
 
 @frozen
 class Argument:
-    """An option with its value, and the variable or the line of the file that has set it."""
+    """An option and its value, with the environment variable or file and line that set it."""
 
     name: str
     value: str | None
@@ -54,9 +54,9 @@ class Argument:
 def arguments(
     known: Known, given: Collection[str], environ: Mapping[str, str], file: str | None
 ) -> list[Argument]:
-    """Return the arguments for options that are not ``given`` on the command line.
+    """Return the arguments from ``file`` and ``environ``, except for options in ``given``.
 
-    Raises InputError.
+    ``given`` contains the options that are set on the command line.  Raises InputError.
     """
     found = {} if file is None else _from_file(known, TomlFile(file))
     found |= _from_environment(known, environ)
@@ -64,7 +64,7 @@ def arguments(
 
 
 def variables(known: Known) -> dict[str, str]:
-    """Return the option of each variable."""
+    """Return a mapping from environment variable name to option name."""
     return {
         PREFIX + spelling.upper().replace("-", "_"): name
         for spelling, name in _spellings(known).items()
@@ -72,7 +72,11 @@ def variables(known: Known) -> dict[str, str]:
 
 
 def _spellings(known: Known) -> dict[str, str]:
-    """Return the option of each name.  Lists also have a plural; the singular comes after it."""
+    """Return a mapping from each accepted spelling to its option name.
+
+    List options also accept a plural.  Plurals come first in the result, so the singular overrides
+    them.
+    """
     plurals = {f"{name}s": name for name, kind in known.items() if kind is Kind.LIST}
     return plurals | {name: name for name in known}
 

@@ -1,4 +1,4 @@
-"""A node inside another Twisted program, which changes nothing outside itself."""
+"""A node that runs inside another Twisted program without changing process-wide state."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ class StartFailed(Exception):
 
 
 class EmbeddedNode(Service):
-    """A node as a Twisted service, with the options of ``twist uring`` as ``arguments``.
+    """A node as a Twisted service.  ``arguments`` are the options of ``twist uring``.
 
-    It leaves the reactor, the log, signals, the garbage collector and the limits of the process as
-    they are, and never ends the process.  It can be started again after it has stopped.
+    It doesn't modify the reactor, logging, signal handlers, the garbage collector or resource
+    limits, and it never exits the process.  It can be restarted after it has stopped.
 
-    After a fatal error, such as a failed write to the disk, the node stops, and then calls
-    ``on_failure`` with the reason.  Wrong arguments raise ``twisted.python.usage.UsageError``.
+    After a fatal error, such as a failed disk write, the node stops and then calls ``on_failure``
+    with the reason.  Invalid arguments raise ``twisted.python.usage.UsageError``.
     """
 
     def __init__(
@@ -58,7 +58,7 @@ class EmbeddedNode(Service):
         return self._running_service().engine
 
     def startService(self) -> None:
-        """Open the data directory, and listen.  Raises :exc:`StartFailed`."""
+        """Open the data directory and start listening.  Raises :exc:`StartFailed`."""
         if self._service is not None:
             raise StartFailed("the node is running, or has not stopped yet")
         if self._reactor is None:
@@ -87,8 +87,9 @@ class EmbeddedNode(Service):
         return EtcdService(self.settings, reactor)
 
     async def wait_until_ready(self) -> None:
-        """Wait until the node serves clients.  Raises ``Unavailable`` if it is not running."""
-        # A test may have frozen the wall clock, and the node's own timers end with the node.
+        """Wait until the node can serve clients.  Raises ``Unavailable`` if it isn't running."""
+        # Poll with a separate monotonic clock.  A test may have frozen the wall clock, and timers
+        # on the node's clock would never fire if the node stopped during the wait.
         clock: Any = MonotonicReactor(self._reactor)
         clock.start()
         try:
@@ -103,18 +104,18 @@ class EmbeddedNode(Service):
             clock.stop()
 
     def reload_certificates(self) -> None:
-        """Read the certificates again, as a node with its own process does after SIGHUP."""
+        """Reload the certificates, as a standalone node does on SIGHUP."""
         self._running_service().reload_certificates()
 
     def stopService(self) -> Deferred[None]:
-        """Stop the node.  The result fires when its ports and its data directory are free."""
+        """Stop the node.  The Deferred fires once its ports and data directory are released."""
         super().stopService()
         if self._service is None:
             return succeed(None)
         return self._stopping.run(self._stop, self._service)
 
     async def _stop(self, service: ApiService) -> None:
-        if service is not self._service:  # it was stopped twice
+        if service is not self._service:  # An earlier call has already stopped this service.
             return
         try:
             await service.stopService()

@@ -1,4 +1,4 @@
-"""The service of ``--engine``: the APIs of a node, whose data is in an etcd cluster."""
+"""The service for ``--engine``, which serves uring's APIs from data stored in etcd."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from uring.server.api_service import ApiService
 
 
 class EtcdService(ApiService):
-    """Any number of these processes serve the same data side by side, and store none."""
+    """A stateless API server.  Any number of them can serve the same etcd cluster."""
 
     def _create(self) -> None:
         settings = self.settings
@@ -28,4 +28,6 @@ class EtcdService(ApiService):
         self._add(stop=partial(self._close_site, site))
         self._add(partial(self._listen, site), self._stop_listening)
         shown = without_password(settings.engine)
-        self.log.info("{address} serves the data in {engine}", address=self._address, engine=shown)
+        self.log.info(
+            "{address} is serving data from {engine}", address=self._address, engine=shown
+        )

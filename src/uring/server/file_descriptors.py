@@ -1,9 +1,9 @@
-"""The limit of open files, and the part of it that clients may use.
+"""Keeps client connections from using up the process's file descriptors.
 
-If LevelDB cannot open a file, the process ends.  So some descriptors are reserved.
+The process exits if LevelDB can't open a file, so some descriptors are reserved.
 
-The limits of connections count only those that are served.  Others wait for their turn, or are
-being closed.  :class:`Reserve` therefore checks each socket when it is accepted.
+The connection limits alone aren't enough, because they don't count connections that are queued or
+closing.  :class:`Reserve` therefore also checks each socket as it is accepted.
 """
 
 from __future__ import annotations
@@ -23,18 +23,19 @@ from uring.server.api.http.refused_connections import WARNING_SECONDS
 from uring.server.limit_options import AllLimits
 
 RESERVED = 256
-"""For the store, other nodes and the log; at most half of all descriptors."""
+"""The number of descriptors reserved for storage, peers and logging, capped at half the limit."""
 NEVER_ACCEPTED = 3 / 4
-"""The part of the reserve that no incoming connection gets.  The rest is for those of other nodes,
-and of clients that are told that there are too many."""
+"""The fraction of the reserved descriptors that incoming connections may never use.  The rest is
+for peer connections, and for sending an error to clients that exceed the connection limit."""
 PORTS = 3
-"""The number of listening ports; each has a limit of connections that have not sent anything."""
+"""The maximum number of listening ports.  Each port has its own limit on connections that haven't
+sent any data yet."""
 
 _log = Logger(namespace="uring")
 
 
 def raise_limit() -> None:
-    """Raise the limit of open files as far as possible."""
+    """Raise the soft limit on open files to the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -51,7 +52,7 @@ def _reserved(descriptors: int) -> int:
 
 
 def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:
-    """Return the limits with no more connections than the descriptors allow."""
+    """Return ``limits`` with the connection limits reduced to fit ``descriptors`` open files."""
     wanted = limits.clients.connections
     undecided = min(limits.peers.undecided, max(1, descriptors // 16))
     left = max(1, descriptors - _reserved(descriptors) - PORTS * undecided)
@@ -72,9 +73,10 @@ def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:
 
 @define(eq=False)
 class Reserve:
-    """Keeps incoming connections out of the highest descriptors.
+    """Closes incoming connections that would use a reserved file descriptor.
 
-    The kernel assigns the lowest free number, so a high one means that all others are in use.
+    The kernel always assigns the lowest free descriptor, so a high number means that all lower ones
+    are in use.
     """
 
     _descriptors: int
@@ -82,12 +84,13 @@ class Reserve:
     _warned: float = field(default=-math.inf, init=False)
 
     def admit(self, transport: Any) -> bool:
-        """Return True if a new connection may stay; otherwise close it."""
+        """Return True if the new connection is accepted.  Otherwise, close it and return False."""
         while isinstance(transport, ProtocolWrapper):
             transport = transport.transport
         if transport.fileno() < self._descriptors - NEVER_ACCEPTED * _reserved(self._descriptors):
             return True
-        # abortConnection would close it only after the port has accepted all waiting connections.
+        # Free the descriptor immediately. abortConnection() would keep it open until the port had
+        # accepted every pending connection.
         transport.connectionLost(Failure(ConnectionAborted()))
         if self._clock.seconds() - self._warned >= WARNING_SECONDS:
             self._warned = self._clock.seconds()

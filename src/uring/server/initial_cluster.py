@@ -1,8 +1,9 @@
-"""Forms the cluster of --initial-cluster, and protects it with the token of --initial-token.
+"""Forms a cluster from --initial-cluster and protects it with --initial-token.
 
-Both options stay in the configuration for good, so they must do nothing to a cluster that has
-formed: a removed member or token does not come back, and a lost disk starts no second cluster.
-With --initial-wait-for-all, neither do the lost disks of a majority.
+Both options stay in the configuration permanently, so they must have no effect once the cluster
+exists.  They must not bring back a removed member or token, and a node that has lost its disk must
+not create a second cluster.  With --initial-wait-for-all, that holds even if a majority of the
+nodes lose their disks.
 """
 
 from __future__ import annotations
@@ -32,22 +33,24 @@ _log = Logger(namespace="uring.bootstrap")
 
 @define(eq=False)
 class Founder:
-    """Lets the member with the lowest ID found the cluster once a majority knows of no other one.
+    """Delays bootstrapping until a majority of the initial members report having no cluster.
 
-    ``--bootstrap`` alone is content with peers that refuse connections, as the members of a running
-    cluster do while they restart.
+    It runs on the member with the lowest ID.  Plain ``--bootstrap`` assumes that a peer that
+    refuses connections has no cluster.  That isn't safe here, because the members of an existing
+    cluster also refuse connections while they restart.
     """
 
     bootstrap: Bootstrap
     size: int
     """The number of initial members."""
     _empty: set[int] = field(factory=set, init=False)
-    """The peers that have said that they belong to no cluster."""
+    """The IDs of the peers that have reported that they don't belong to a cluster."""
     _failures: dict[str, Failure] = field(factory=dict, init=False)
-    """The last attempts to reach the others, which count only when there is a majority."""
+    """The latest connection failure for each peer address.  These are withheld from ``bootstrap``
+    until a majority has reported having no cluster."""
 
     def answered(self, address: str, answer: Hello | HelloRefused | Failure) -> None:
-        """See :meth:`Bootstrap.answered`."""
+        """Handle the result of connecting to a peer.  See :meth:`Bootstrap.answered`."""
         if not self.bootstrap.is_waiting:
             return
         if isinstance(answer, Failure):
@@ -70,14 +73,17 @@ class Founder:
 
 
 def explain_waiting(node: Node, members: Mapping[int, str]) -> None:
-    """Let an initial member other than the founder say which nodes it waits for."""
+    """Report which nodes this node is waiting for, as long as the cluster doesn't exist yet.
+
+    Runs periodically on every initial member except the founder.
+    """
     context = node.context
     if context.directory.identity.cluster_id:
         return
     problems = {each["address"]: each for each in context.mesh.problems()}
     is_refused = any(each["code"] == "instance" for each in problems.values())
     if is_refused or node.admission.connected_clusters():
-        context.faults.pop("bootstrap", None)  # the cluster exists
+        context.faults.pop("bootstrap", None)  # The cluster already exists.
         return
     missing = [
         f"{address} ({problems.get(address, {}).get('reason', 'no answer')})"
@@ -95,7 +101,10 @@ def explain_waiting(node: Node, members: Mapping[int, str]) -> None:
 
 @define(eq=False)
 class InitialMembers:
-    """As the leader, adds each initial member that has never been a member, once it connects."""
+    """Adds initial members to the cluster as they connect, if this node is the leader.
+
+    A node that was a member before and has been removed is not added again.
+    """
 
     node: Node
     ids: frozenset[int]
@@ -107,7 +116,8 @@ class InitialMembers:
         if self._is_adding or not self.node.raft.is_leader or not engine.is_current():
             return
         missing = (self.ids - context.members.keys()).intersection(context.mesh.connected())
-        # Earlier versions have no record of the members that were removed.
+        # Older cluster versions don't record past members, so a removed node would look like a new
+        # one.
         if missing and context.directory.state.cluster_version >= join_history.SINCE_VERSION:
             new = missing - join_history.load(context.directory.state).keys()
             if new:
@@ -116,18 +126,19 @@ class InitialMembers:
     async def _add(self, node_id: int) -> None:
         self._is_adding = True
         try:
-            with suppress(UringError):  # the next check tries again
+            with suppress(UringError):  # The next check will retry.
                 await self.node.engine.add_member(node_id, None, as_learner=True)
-                _log.info("added node {id} of --initial-cluster", id=node_id)
+                _log.info("added node {id} from --initial-cluster", id=node_id)
         finally:
             self._is_adding = False
 
 
 @define(eq=False)
 class InitialToken:
-    """Stores the first token of a cluster that has never had one.
+    """Stores the token from --initial-token, unless the cluster has ever had a token.
 
-    Until then, the node behaves as if it was stored, so that the cluster is never open.
+    The node enforces the token even before it is stored, so that the cluster never accepts
+    unauthenticated requests.
     """
 
     node: Node
@@ -146,7 +157,7 @@ class InitialToken:
         change = partial(tokens.add_initial, token=self.token)
         self._is_storing = True
         try:
-            with suppress(UringError):  # the next check tries again
+            with suppress(UringError):  # The next check will retry.
                 await update(self.node.engine, tokens.QUERY, change)
         finally:
             self._is_storing = False

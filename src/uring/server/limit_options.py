@@ -16,7 +16,7 @@ from uring.utils.inputs.units import parse_duration, parse_size
 
 @frozen(kw_only=True)
 class NodeLimits:
-    """Limits of the commands that wait for an answer."""
+    """Limits on the commands that are waiting for a result."""
 
     waiting_commands: int = 100_000
     """Maximum pending commands from all clients.  Further commands fail with status 503."""
@@ -25,10 +25,11 @@ class NodeLimits:
 
 
 GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}
-"""The prefixes of the names, in the order of the fields of AllLimits."""
+"""Maps each limit name prefix to its class.  The order must match the fields of AllLimits."""
 VALUE_MAX = 1 << 40
 _WITHOUT_EFFECT = ("json_depth",)
-"""Limits of the first release.  The types of the requests now limit the depth of their JSON."""
+"""Limits from the first release that are accepted but ignored.  JSON depth needs no limit, because
+the request types already bound it."""
 
 
 @frozen
@@ -39,7 +40,7 @@ class AllLimits:
 
     @classmethod
     def of(cls, given: dict[str, str]) -> Self:
-        """Return the defaults, replaced by those that are ``given``.  Raises ValueError."""
+        """Return the default limits, overridden by the values in ``given``.  Raises ValueError."""
         values = cls().listed()
         for name, text in given.items():
             if name in _WITHOUT_EFFECT:

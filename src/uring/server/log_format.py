@@ -1,7 +1,7 @@
-"""The format of log events: one JSON object per line, or one line of text.
+"""Formats each log event as one line of JSON or text.
 
-Events may contain text from clients.  Control characters are escaped, so that no client can forge a
-line or move the cursor of a terminal.
+Events may contain text supplied by clients.  Control characters are escaped so that a client can't
+forge log lines or move a terminal's cursor.
 """
 
 from __future__ import annotations
@@ -29,16 +29,18 @@ _LEGACY = frozenset(
     {*("isError", "format", "why", "failure", "printed", "logLevel"), "time", "system", "message"}
 )
 _DEPTH_MAX = 6
-"""Deeper values of a field are converted to text."""
+"""The maximum nesting depth of a field in a JSON log line.  Deeper values are converted
+to strings."""
 
-# C0, DEL, C1, line and paragraph separators, characters that reverse the text, and surrogates.
+# Matches C0 and C1 control characters, DEL, line and paragraph separators, bidirectional control
+# characters, and surrogates.
 _CONTROL = re.compile(
     "[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]"
 )
 
 
 def escape(text: str) -> str:
-    """Return ``text`` with its control characters as \\xNN or \\uNNNN."""
+    """Return ``text`` with control characters escaped as \\xNN or \\uNNNN."""
 
     def escaped(found: re.Match[str]) -> str:
         code = ord(found[0])
@@ -48,7 +50,7 @@ def escape(text: str) -> str:
 
 
 def _json_safe(value: Any, depth: int = 0) -> Any:
-    """Convert ``value`` to types that JSON has, or to text."""
+    """Convert ``value`` to JSON-serializable types, falling back to a string."""
     if value is None or isinstance(value, bool | int | str):
         return value
     if isinstance(value, float):
@@ -87,12 +89,13 @@ def _entry(event: LogEvent) -> dict[str, str]:
 
 
 def json_line(event: LogEvent) -> str:
-    """Return ``event`` as one JSON object and a line feed, in ASCII."""
+    """Return ``event`` as an ASCII-only JSON object followed by a newline."""
     entry: dict[str, Any] = _entry(event)
     for name, value in event.items():
         if not (name.startswith("log_") or ("log_legacy" in event and name in _LEGACY)):
             entry[f"{name}_" if name in _OWN else name] = _json_safe(value)
-    # Unlike msgspec, it escapes all but ASCII, and accepts the lone surrogates of file names.
+    # Use the json module rather than msgspec: it escapes all non-ASCII characters, and it accepts
+    # the lone surrogates that can occur in file names.
     return json.dumps(entry, ensure_ascii=True, allow_nan=False) + "\n"
 
 
@@ -106,13 +109,13 @@ def text_line(event: LogEvent) -> str:
 
 
 def install(json: bool | None, beginner: LogBeginner = globalLogBeginner) -> None:
-    """Use our format for the log of ``twist`` or ``twistd``.  To be called by makeService.
+    """Make ``twist`` or ``twistd`` log in uring's format.  Call this from makeService.
 
-    If ``json`` is None, the format is text on a terminal, and JSON elsewhere.
+    If ``json`` is None, the format is text on a terminal and JSON otherwise.
 
-    Both runners begin logging after makeService, with an observer of their own, which a plugin
-    cannot replace.  So we replace ``beginLoggingTo`` for the next call, and change the format of
-    their observer.  The file, its rotation and the level remain as configured.
+    Both runners start logging after makeService returns, using an observer that a plugin can't
+    replace.  So this function patches ``beginLoggingTo`` for one call and changes the format of the
+    observer that is passed to it.  The log file, rotation and level stay as configured.
     """
     begin = beginner.beginLoggingTo
 
@@ -127,16 +130,16 @@ def install(json: bool | None, beginner: LogBeginner = globalLogBeginner) -> Non
 
 
 def _set_format(observer: Any, json: bool | None) -> None:
-    """Change the format of an observer that writes to a file."""
+    """Set the format of ``observer`` if it writes to a file."""
     if (writer := file_observer(observer)) is not None:
         is_json = not is_terminal(writer) if json is None else json
         writer.formatEvent = json_line if is_json else text_line
 
 
 def disable_contexts() -> None:
-    """Let the reactor handle events without creating a context for Twisted's old logging API.
+    """Stop the reactor from creating a legacy logging context for every event it handles.
 
-    uring does not use this API, and the contexts cost seven function calls for each event.
+    uring doesn't use Twisted's legacy logging API, and each context costs seven function calls.
     """
     legacy_log.callWithLogger = _call_without_context
 

@@ -1,4 +1,4 @@
-"""Observers of the log: one stops the node after fatal errors, one keeps the latest warnings."""
+"""Log observers that stop the node after a fatal error and collect recent warnings."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ from zope.interface import implementer
 
 WARNINGS_MAX = 500
 TEXT_MAX = 500
-"""Characters of one warning."""
+"""The maximum length of a stored warning, in characters."""
 
 
 @implementer(ILogObserver)
 @define(eq=False)
 class UnhandledErrors:
-    """Stops the node after an unhandled exception whose attribute ``stops_node`` is true.
+    """Stops the node when an unhandled exception has a true ``stops_node`` attribute.
 
-    Twisted logs an exception that escapes from a connection, a timer, a call from a thread or a
-    Deferred, and continues.  That is right for an error within one request.  But if the store or
-    consensus has failed, or a timer of the node has ended, the node must stop.
-    :func:`uring.errors.stops_node_on_error` marks all errors in such work.
+    When an exception escapes from a protocol, a timer, ``callFromThread`` or a Deferred, Twisted
+    logs it and carries on.  That is fine if only one request is affected.  But the node must stop
+    if storage or consensus has failed, or if one of its periodic timers has died.  Such code uses
+    :func:`uring.errors.stops_node_on_error` to set the attribute on its exceptions.
     """
 
     fail_stop: Callable[[str], None]
-    """Called once with the reason, in any thread."""
+    """The callback that stops the node.  It is called once, with the reason, from any thread."""
     _stopped: bool = field(default=False, init=False)
 
     def __call__(self, event: LogEvent) -> None:
         failure: Any = event.get("log_failure")
         if self._stopped or not isinstance(failure, Failure):
             return
-        # uring's own loggers report only errors that were handled.
+        # A failure logged by one of uring's own loggers has already been handled.
         is_handled = str(event.get("log_namespace")).startswith("uring")
         if not is_handled and getattr(failure.value, "stops_node", False):
             self._stopped = True
@@ -45,22 +45,22 @@ class UnhandledErrors:
 @implementer(ILogObserver)
 @define(eq=False)
 class RecentWarnings:
-    """Keeps the latest warnings and errors for ``uring incident``."""
+    """Keeps the most recent warnings and errors for ``uring incident``."""
 
     seconds: Callable[[], float]
-    """Reads a monotonic clock."""
+    """Returns the current monotonic time in seconds."""
     namespace: str = ""
-    """Only events of loggers whose namespace begins like this are kept."""
+    """Only events whose logger namespace starts with this prefix are kept."""
     _complete_since: float = field(init=False)
-    """Older warnings may be missing."""
+    """The time since which no warning has been discarded."""
     _warnings: deque[tuple[float, dict[str, Any]]] = field(factory=deque, init=False)
-    """The time of each warning, and its fields."""
+    """The stored warnings as (time, fields) pairs, oldest first."""
 
     def __attrs_post_init__(self) -> None:
         self._complete_since = self.seconds()
 
     def __call__(self, event: LogEvent) -> None:
-        """See ILogObserver; may be called in any thread."""
+        """Record ``event`` if it is a warning or worse.  May be called from any thread."""
         level = event.get("log_level")
         if level is None or level < LogLevel.warn:
             return
@@ -82,9 +82,10 @@ class RecentWarnings:
         self._warnings.append((self.seconds(), warning))
 
     def shown(self, last: float) -> dict[str, Any]:
-        """Return the warnings of the last ``last`` seconds, oldest first, for JSON.
+        """Return the warnings from the past ``last`` seconds, oldest first, as a JSON-ready dict.
 
-        ``ago`` is in seconds.  The warnings are complete for the last ``since`` seconds.
+        ``ago`` is a warning's age in seconds.  ``since`` is how many seconds back the list is
+        complete; older warnings may have been discarded.
         """
         now = self.seconds()
         return {

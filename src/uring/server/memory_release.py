@@ -1,8 +1,8 @@
-"""Returning memory to the operating system after a load, and when garbage has accumulated.
+"""Returns memory to the operating system after high load or when garbage accumulates.
 
-malloc keeps freed memory that lies below memory in use.  Reference cycles wait for the garbage
-collector, which runs rarely (``uring.server.process.GC_THRESHOLDS``).  Each closed connection
-leaves such a cycle.
+This doesn't happen by itself, for two reasons. malloc holds on to freed memory that is below memory
+still in use.  And reference cycles (every closed connection leaves one) are only freed by the
+garbage collector, which is configured to run rarely (``uring.server.process.GC_THRESHOLDS``).
 """
 
 from __future__ import annotations
@@ -17,58 +17,63 @@ from typing import Any
 from attrs import define, field
 
 CHECK_SECONDS = 5.0
-"""Interval between two checks of the processor usage."""
+"""The interval between checks of CPU usage."""
 BUSY_SHARE = 0.25
-"""The share of one processor from which the process is under load."""
+"""The CPU usage, as a fraction of one core, at which the process counts as under load."""
 IDLE_RATIO = 0.5
-"""A load is over when the usage is below this part of its peak."""
+"""The load counts as over once CPU usage drops below this fraction of its peak."""
 RELEASES = 24
-"""Releases after a load, one for each check.  Idle connections end within these two minutes."""
+"""How many times memory is released after high load, once per check.  This spans two minutes, long
+enough for idle connections to be closed."""
 CACHE_SECONDS = 60.0
-"""The time for which caches are kept after a load, because the next load often follows soon."""
+"""How long caches are kept after high load, because another burst often follows soon."""
 GROWTH = 1.03
-"""Memory is also released when Python's allocations have grown by this factor.  A load may never
-end, and the garbage collector would let a million objects accumulate."""
+"""Memory is also released whenever the number of allocated blocks grows by this factor.  Under
+constant load, the garbage collector would otherwise let a million objects accumulate."""
 COST_SHARE = 0.001
-"""The share of the time for releases: after one that took 0.1 s, there is none for 100 s."""
+"""The maximum fraction of time spent releasing memory.  For example, a release that takes 0.1 s
+delays the next one by 100 s."""
 
 _MALLOC_OPTIONS = {
-    -8: 1,  # M_ARENA_MAX: one region for all threads
-    -3: 2 << 20,  # M_MMAP_THRESHOLD: larger blocks are returned as soon as they are free
-    -1: 4 << 20,  # M_TRIM_THRESHOLD: the free end of the heap is returned from this size on
+    -8: 1,  # M_ARENA_MAX: all threads share one arena
+    -3: 2 << 20,  # M_MMAP_THRESHOLD: larger blocks go back to the OS when freed
+    -1: 4 << 20,  # M_TRIM_THRESHOLD: trim the heap when this much is free at its top
 }
-"""Options of glibc, from its ``malloc.h``.  Other C libraries ignore them.  With lower thresholds,
-each copy of a large batch would need new pages from the kernel."""
+"""Settings for glibc's mallopt(), keyed by the constants in ``malloc.h``.  Other C libraries ignore
+them.  With lower thresholds, every copy of a large batch would need new pages from the kernel."""
 
 
 @define
 class MemoryReleaser:
-    """Calls ``release`` several times after a load, and after growth.  All times are in seconds."""
+    """Calls ``release`` repeatedly after high load, and whenever allocations have grown.
+
+    All times are in seconds.
+    """
 
     _clock: Any
     _release: Callable[[], None]
     _used: Callable[[], float] = time.process_time
-    """Returns the processor time of this process."""
+    """Returns the CPU time that this process has used."""
     _cost: Callable[[], float] = time.perf_counter
-    """Measures the duration of a release."""
+    """The clock that measures how long a release takes."""
     _drop_caches: Callable[[], None] = field(default=lambda: None, kw_only=True)
-    """Is called CACHE_SECONDS after a load, and before each later release."""
+    """Called CACHE_SECONDS after high load ends, and again before each remaining release."""
     _allocated: Callable[[], int] = field(default=lambda: 0, kw_only=True)
-    """Returns the number of Python's allocations."""
+    """Returns the number of memory blocks that Python has allocated."""
     _fewest: float = field(default=math.inf, init=False)
-    """The lowest such number since the last release."""
+    """The lowest result of ``_allocated`` since the last release."""
     _drop_at: float = field(default=math.inf, init=False)
     _peak: float = field(default=0.0, init=False)
     _left: int = field(default=0, init=False)
     _not_before: float = field(default=0.0, init=False)
     _last: tuple[float, float] = field(init=False)
-    """The time and the processor time at the last check."""
+    """The clock time and the CPU time at the previous check."""
 
     def __attrs_post_init__(self) -> None:
         self._last = (self._clock.seconds(), self._used())
 
     def check(self) -> None:
-        """Release memory if a load is over, or after growth.  To be called every CHECK_SECONDS."""
+        """Release memory after high load or allocation growth.  Call this every CHECK_SECONDS."""
         (before, used_before), self._last = self._last, (self._clock.seconds(), self._used())
         now, used = self._last
         share = (used - used_before) / max(now - before, CHECK_SECONDS)
@@ -78,12 +83,14 @@ class MemoryReleaser:
             self._drop_at = now + CACHE_SECONDS
         elif now >= self._drop_at:
             self._drop_caches()
-            # Another thread frees some of this memory, so release it at the next check.
+            # Some of the cache memory is freed by another thread, so wait until the next check
+            # before releasing it.
             self._drop_at = math.inf
             self._not_before = now
             return
         elif self._left and now >= self._not_before:
-            # After the first drop, the remaining clients have filled the caches again.
+            # If the caches have been dropped once already, drop them again: the remaining clients
+            # will have refilled them.
             self._release_now(now, with_caches=self._drop_at == math.inf)
             self._left -= 1
             self._peak = self._peak if self._left else 0.0
@@ -102,26 +109,26 @@ class MemoryReleaser:
 
 
 def configure_malloc() -> None:
-    """Let malloc keep little free memory.  To be called before other threads start.
+    """Configure malloc to hold on to little free memory.  Call this before starting threads.
 
-    By default, each thread has a region of its own, and malloc keeps more free memory after
-    requests for larger blocks.
+    By default, each thread gets its own arena, and malloc keeps more free memory once it has seen
+    large allocations.
     """
     for option, value in _MALLOC_OPTIONS.items():
         _mallopt(option, value)
 
 
 def freeze() -> None:
-    """Exclude all present objects from garbage collection: modules, classes, routes.
+    """Exclude all existing objects (modules, classes, routes) from garbage collection.
 
-    A complete collection then takes time only for newer objects, instead of 0.1 s.
+    A full collection then only scans newer objects, instead of spending 0.1 s on these.
     """
     gc.collect()
     gc.freeze()
 
 
 def release() -> None:
-    """Collect reference cycles, and return free memory to the system: some ms for 100 MB."""
+    """Collect garbage and return free memory to the OS.  Takes a few milliseconds per 100 MB."""
     gc.collect()
     _trim(0)
 

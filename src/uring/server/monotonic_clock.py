@@ -17,30 +17,34 @@ from zope.interface import directlyProvides, providedBy
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 CHECK_SECONDS = 0.1
-"""A timer is at most about this late after the wall clock was set back."""
+"""The interval at which a thread checks for overdue timers.  It is roughly the longest that a timer
+is delayed when the wall clock is set back."""
 CANCELLED_MIN = 50
-"""Cancelled calls are removed if there are more than this, and they are the majority."""
+"""Cancelled calls are purged once they exceed both this number and half of the heap."""
 
-_log = Logger(namespace="twisted.internet")  # errors in timers are not handled: see UnhandledErrors
+# Log under Twisted's namespace, so that UnhandledErrors treats an exception in a timer as
+# unhandled.  It ignores uring's own loggers.
+_log = Logger(namespace="twisted.internet")
 
 
 def monotonic_seconds() -> float:
-    """Read a monotonic clock that, if possible, also counts while the machine is suspended.
+    """Return the time of a monotonic clock that includes system suspend, where supported.
 
-    Otherwise, a node could not notice after a suspension that its state may be old.
+    If the clock paused during a suspend, a resumed node couldn't tell that its state may be stale.
     """
     return time.clock_gettime(_CLOCK)
 
 
 def use_monotonic_time(reactor: Any) -> None:
-    """Let ``reactor`` use the monotonic clock, also for calls that are already scheduled.
+    """Switch ``reactor`` to the monotonic clock, including calls that are already scheduled.
 
-    Twisted uses ``time.time``.  If the wall clock were set back by an hour, heartbeats and
-    time-outs would stop for an hour.
+    Twisted uses ``time.time`` by default.  If the wall clock were set back by an hour, no heartbeat
+    or timeout would fire for an hour.
     """
     now = reactor.seconds()
     pending = [(call, call.getTime() - now) for call in reactor.getDelayedCalls()]
-    # The same as monotonic_seconds, without a call in Python: a put reads the clock 25 times.
+    # Equivalent to monotonic_seconds, but avoids a Python-level call.  This is a hot path: a single
+    # put reads the clock 25 times.
     reactor.seconds = partial(time.clock_gettime, _CLOCK)
     for call, remaining in pending:
         call.seconds = monotonic_seconds
@@ -48,25 +52,27 @@ def use_monotonic_time(reactor: Any) -> None:
 
 
 class MonotonicReactor:
-    """Has its own ``seconds`` and ``callLater``, and passes the rest on to ``reactor``.
+    """A reactor proxy whose ``seconds`` and ``callLater`` use a monotonic clock.
 
-    Unlike :func:`use_monotonic_time`, this does not change the reactor.
+    Unlike :func:`use_monotonic_time`, it doesn't modify the wrapped reactor.
 
-    Twisted's timers use the wall clock.  If it were set forward, leases would end too early.  If it
-    were set back, heartbeats would stop.  So the calls wait in a heap here, and one timer of the
-    reactor runs them.  A thread notices when this timer is late.
+    Twisted's timers use the wall clock.  Setting that clock forward would expire leases early, and
+    setting it back would stop heartbeats.  So this class keeps delayed calls in its own heap and
+    runs them from a single reactor timer.  A background thread runs them through ``callFromThread``
+    if that timer is late.
     """
 
     def __init__(self, reactor: Any, seconds: Callable[[], float] = monotonic_seconds) -> None:
         self._reactor = reactor
         self.seconds = seconds
         self._calls: list[tuple[float, int, DelayedCall]] = []
-        """A call that was reset to an earlier time has several entries."""
+        """A heap of (due time, sequence number, call).  A call that was reset to an earlier time
+        appears more than once."""
         self._order = count()
         self._cancelled = 0
         self._timer: Any = None
         self._due = math.inf
-        """When ``_timer`` should fire."""
+        """The monotonic time at which ``_timer`` should fire."""
         self._stopped = threading.Event()
         directlyProvides(self, providedBy(reactor))
 
@@ -74,11 +80,11 @@ class MonotonicReactor:
         return getattr(self._reactor, name)
 
     def start(self) -> None:
-        """Begin to watch for changes of the wall clock."""
+        """Start the thread that detects overdue timers after a wall clock change."""
         threading.Thread(target=self._watch, name="uring-clock", daemon=True).start()
 
     def stop(self) -> None:
-        """Drop all calls, also later ones."""
+        """Discard all pending calls, and ignore any that are scheduled later."""
         self._stopped.set()
         self._calls.clear()
         self._set_timer(math.inf)
@@ -118,25 +124,27 @@ class MonotonicReactor:
             self._timer = self._reactor.callLater(max(0.0, due - self.seconds()), self.run_due)
 
     def run_due(self) -> None:
-        """Run the calls that are due.  Calls that they schedule wait for the next iteration."""
+        """Run the calls that are due.  Calls that they schedule run in a later iteration."""
         now = self.seconds()
         first_new = next(self._order)
         while self._calls and self._calls[0][:2] < (now, first_new):
             _, _, call = heapq.heappop(self._calls)
             if not call.active():
                 continue
-            if call.getTime() > now:  # it was reset to a later time
+            if call.getTime() > now:  # The call was reset to a later time.
                 self._add(call)
                 continue
             call.called = 1
             try:
                 call.func(*call.args, **call.kw)
             except Exception:
-                _log.failure("a timer has failed")
+                _log.failure("unhandled error in a timer")
         self._set_timer(self._calls[0][0] if self._calls else math.inf)
 
     def _watch(self) -> None:
-        is_asked = threading.Event()  # a blocked reactor must not collect calls
+        # Set while a call to run() is queued, so that calls don't pile up if the reactor is
+        # blocked.
+        is_asked = threading.Event()
 
         def run() -> None:
             is_asked.clear()

@@ -1,8 +1,8 @@
-"""Make one node the only member of a new cluster, from the state in its data directory.
+"""Turns the state in a data directory into a new single-node cluster.
 
-Recovery (uring.server.recover) and restoring a backup (uring.server.restore) both use this.  The
-old cluster ID is removed first, and the new one is written last.  No node starts in between, so an
-interruption does no harm to the old cluster, and the procedure can be repeated.
+Used by both recovery (uring.server.recover) and restore (uring.server.restore).  The old cluster ID
+is removed first and the new one is written last.  A node refuses to start from the directory in
+between, so an interrupted run can't harm the old cluster and is safe to retry.
 """
 
 from __future__ import annotations
@@ -21,16 +21,18 @@ from uring.raft_node.store.identity import ID_BYTES
 from uring.server.restored_owners import replace_owners
 
 UNFINISHED = bytes(ID_BYTES)
-"""The cluster ID of a directory between :func:`begin` and :func:`finish`; no cluster has it."""
+"""The placeholder cluster ID between :func:`begin` and :func:`finish`.  No real cluster has it."""
 COUNTER_GAP = 1 << 32
-"""The least number of revisions that are skipped if the clock is wrong."""
+"""The minimum number of revisions to skip when the clock is too far behind to derive a new revision
+from it."""
 CLOCK_SHARE = 100
-"""A wrong clock still tells which restore is the later one, so its count adds to that gap.  It is
-divided by this number, so that a series of restores cannot use up the revisions."""
+"""The divisor for the clock-based revision that is added to COUNTER_GAP.  Even a wrong clock gives
+a later restore a higher revision.  Dividing keeps repeated restores from exhausting the revisions.
+"""
 
 
 def require_finished(directory: DataDirectory) -> None:
-    """Raise DirectoryError if :func:`finish` was not reached."""
+    """Raise DirectoryError if a recovery or restore was interrupted before :func:`finish`."""
     if directory.identity.cluster_id == UNFINISHED:
         raise DirectoryError(
             f"{directory.path}: a recovery or a restore was interrupted here; run uring recover "
@@ -39,12 +41,12 @@ def require_finished(directory: DataDirectory) -> None:
 
 
 def begin(directory: DataDirectory) -> None:
-    """Detach an open directory from the cluster that its data comes from; synced on return."""
+    """Detach an open directory from its old cluster.  The change is synced before returning."""
     directory.set_cluster_id(UNFINISHED, replace=True)
 
 
 def first_revision(present: int, now: float) -> int:
-    """Return the revision at which a new cluster continues a state of the revision ``present``."""
+    """Return the new cluster's first revision, given the old state's revision ``present``."""
     by_clock = min(clock_revision(now), REVISION_MAX)
     return by_clock if by_clock > present else present + COUNTER_GAP + by_clock // CLOCK_SHARE
 
@@ -52,7 +54,7 @@ def first_revision(present: int, now: float) -> int:
 def renew_state(
     state: Readable, transaction: Transaction, now: float, keep_owners: bool = False
 ) -> None:
-    """Change the keyspace so that no token of the old cluster is valid, or is assigned again."""
+    """Update the keyspace so that the old cluster's fencing tokens are never valid or reused."""
     machine = StateMachine()
     present = machine.revision(state)
     first = first_revision(present, now)
@@ -62,10 +64,11 @@ def renew_state(
 
 
 def finish(directory: DataDirectory, address: str, keep_owners: bool = False) -> None:
-    """Make the node at ``address`` ("host:port") the only member; synced on return.
+    """Make the node at ``address`` ("host:port") the only member, and sync the change to disk.
 
-    The state must have everything that the log has.  ``keep_owners`` leaves locks and partitions as
-    they are, which is safe only if no cluster has got further.  Raises StoreFailed.
+    Every log entry must already be applied to the state.  ``keep_owners`` preserves the owners of
+    locks and partitions, which is only safe if no cluster has advanced beyond this state.  Raises
+    StoreFailed.
     """
     identity = directory.identity
     state = directory.state
@@ -78,8 +81,8 @@ def finish(directory: DataDirectory, address: str, keep_owners: bool = False) ->
     transaction.addresses = {identity.node_id: member.line()}
     transaction.conf_state = ConfState(voters=(identity.node_id,))
     transaction.commit(index, term)
-    # Members that are added later must not replay the old members from the log.  The log begins
-    # after the state, so the leader sends them a snapshot instead.
+    # Compact the whole log, so that a member added later receives a snapshot.  If it replayed the
+    # log instead, it would apply the old cluster's membership changes.
     job = state.sync(index, index)
     job.write()
     job.done()

@@ -1,6 +1,6 @@
-"""Converts and checks the value of one option of a node.
+"""Parsing and validation of individual option values.
 
-Each error is a UsageError that begins with the option, and says what to write.
+Every error is a UsageError whose message starts with the option and says how to fix it.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from uring.utils.inputs.misspellings import quoted
 from uring.utils.inputs.units import parse_duration, parse_size
 
 CLUSTER_NAME_MAX = 64
-"""Characters of a name that fits into a title."""
+"""The maximum length of --cluster-name in characters, so that it fits in a title."""
 
 _NOT_PRINTABLE = frozenset({"Cc", "Cs", "Zl", "Zp"})
-"""Control characters, bytes that are not UTF-8, and line breaks."""
+"""The Unicode categories of control characters, surrogates (invalid UTF-8) and line breaks."""
 _DURATION = ("a duration such as 500ms, 30s or 1h", parse_duration)
 _SIZE = ("a size such as 64MiB or 2GB", parse_size)
 _UNITS: dict[str, tuple[str, str, Callable[[str, str], float]]] = {
@@ -32,14 +32,16 @@ _UNITS: dict[str, tuple[str, str, Callable[[str, str], float]]] = {
     "mb": ("MiB", *_SIZE),
     "bytes": ("bytes", *_SIZE),
 }
-"""By the last word of an option's name: its unit, what else it takes, and the parser of that."""
+"""Maps the suffix of an option's name to its default unit, a description of the other accepted
+formats, and the parser for those formats."""
 
 
 @frozen
 class Integer:
-    """A converter of usage.Options for integers from ``low`` to ``high``.
+    """A coercer for usage.Options that accepts integers from ``low`` to ``high``.
 
-    If the name of the option ends with a unit, its value can have any other unit of this kind.
+    If the option's name ends with a unit, the value may use another unit of the same kind, as in
+    ``--election-ms=2s``.
     """
 
     name: str
@@ -52,7 +54,7 @@ class Integer:
 
     @property
     def coerceDoc(self) -> str:
-        """The end of the option's help."""
+        """The text that usage.Options appends to the option's help."""
         unit, other, _ = self._unit
         return f"Or {other}." if unit else ""
 
@@ -63,7 +65,8 @@ class Integer:
             amount = int(text)
         elif parse_amount is not None:
             with suppress(ValueError):
-                amount = round(parse_amount(text, unit), 6)  # 1.1s is 1100.0000000000002 ms
+                # Round off float error: 1.1s parses as 1100.0000000000002 ms.
+                amount = round(parse_amount(text, unit), 6)
         if amount is not None and self.low <= amount <= self.high and amount == int(amount):
             return int(amount)
         more = f" {unit}, or {other}" if unit else ""
@@ -74,9 +77,9 @@ class Integer:
 
 
 def listening_address(option: str, text: str, example: str) -> str:
-    """Return host:port, or what looks like an endpoint string."""
+    """Validate an address to listen on, and return it as host:port or an endpoint string."""
     kind, _, rest = text.partition(":")
-    if kind in ENDPOINT_KINDS - {"host"} and rest:  # "host:..." is for clients only
+    if kind in ENDPOINT_KINDS - {"host"} and rest:  # "host:..." is only valid as a client endpoint.
         return text
     if kind.lower() == "https" and rest.startswith("//"):
         raise UsageError(
@@ -94,7 +97,7 @@ def listening_address(option: str, text: str, example: str) -> str:
 
 
 def reachable_address(option: str, text: str, example: str) -> str:
-    """Return a host:port that other nodes can connect to."""
+    """Validate and return a host:port address that other nodes can connect to."""
     try:
         host, port = parse(without_scheme(text))
     except ValueError:
@@ -106,7 +109,7 @@ def reachable_address(option: str, text: str, example: str) -> str:
 
 
 def path(option: str, text: str) -> str:
-    """Return a path in which ``~`` is expanded."""
+    """Validate a path, and return it with ``~`` expanded."""
     if not text:
         raise UsageError(f"--{option} is empty: write a path")
     if "\0" in text:
@@ -115,8 +118,9 @@ def path(option: str, text: str) -> str:
 
 
 def cluster_name(text: str) -> str:
-    """Return a name that fits into one line of a title."""
-    with suppress(UnicodeError):  # in an ASCII locale, Python does not decode its arguments
+    """Validate and return a cluster name, which must fit in a single-line title."""
+    # In an ASCII locale, Python leaves UTF-8 arguments undecoded, as surrogate escapes.
+    with suppress(UnicodeError):
         text = text.encode("utf-8", "surrogateescape").decode()
     categories = set(map(unicodedata.category, text))
     reverses = any(unicodedata.bidirectional(each) in ("LRO", "RLO") for each in text)

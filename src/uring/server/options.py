@@ -1,4 +1,4 @@
-"""The command line of a node, checked once and turned into one frozen :class:`Settings`."""
+"""Parses and validates a node's command line into a frozen :class:`Settings` object."""
 
 from __future__ import annotations
 
@@ -30,15 +30,16 @@ from uring.utils.inputs.misspellings import quoted, unknown_variables
 from uring.utils.inputs.units import format_size
 
 NODE_ID_MAX = 2**63 - 1
-"""Many tools that show IDs know only signed 64-bit integers."""
+"""The largest node ID.  Many tools that display IDs only support signed 64-bit integers."""
 
 MILLISECONDS_MAX = 3_600_000
-"""One hour.  Longer times are probably in the wrong unit."""
+"""The maximum for options in milliseconds: one hour.  A larger value is probably in the
+wrong unit."""
 
 _HOST = re.compile(r"\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+")
 _ORIGIN = re.compile(r"https?://(?:\[[0-9a-f:]+\]|[a-z0-9._-]+)(?::[0-9]{1,5})?")
 _TCP_CLIENT = re.compile(r"tcp:(?:host=)?([^:=]+):(?:port=)?([0-9]+)")
-"""Twisted's form of host:port, which the first release accepted for peers."""
+"""Matches Twisted's ``tcp:HOST:PORT`` syntax, which the first release accepted for --peer."""
 _FOR_NODES = (
     "bootstrap",
     "initial-cluster",
@@ -47,7 +48,7 @@ _FOR_NODES = (
     "peer-ca",
     "peer-secret-file",
 )
-"""Options that a process with --engine does not have."""
+"""The options that can't be combined with --engine."""
 _PEER_FILES = ("peer-ca", "peer-cert", "peer-key")
 _PATHS = (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir")
 
@@ -55,12 +56,12 @@ _PATHS = (*_PEER_FILES, "client-ca", "peer-secret-file", "data-dir", "backup-dir
 def _option(
     default: Any, help_: str, *, name: str = "", short: str | None = None, **more: Any
 ) -> Any:
-    """Return a field that is set by the option of the same name."""
+    """Return a Settings field that is filled from the command-line option of the same name."""
     return field(metadata={"option": (name, short, default, help_, more)})
 
 
 def _number(default: int | None, low: int, high: int, help_: str, **more: Any) -> Any:
-    """Return a field for an option that takes whole numbers from ``low`` to ``high``."""
+    """Return a Settings field for an integer option that ranges from ``low`` to ``high``."""
     return _option(default, help_, low=low, high=high, **more)
 
 
@@ -143,20 +144,20 @@ class Settings:
         0, 0, 2**30, "Maximum total size of keys and values, in MiB; 0 means unlimited"
     )
     json_logs: bool | None
-    """Whether log lines are JSON.  None: text on a terminal, otherwise JSON."""
+    """Whether to log JSON.  None means text on a terminal and JSON otherwise."""
     peers: tuple[str, ...]
     """The addresses of other nodes."""
     allow_hosts: tuple[str, ...]
-    """Additional names under which clients may address this node."""
+    """Additional host names that clients may use to reach this node."""
     allow_origins: tuple[str, ...]
     """Origins whose web pages may send requests to this node."""
     limits: AllLimits
     command: str
-    """The shell command that starts this node again; other members show it."""
+    """The shell command that restarts this node, which other members show to operators."""
 
     @property
     def endpoints(self) -> list[str]:
-        """All addresses where the node listens."""
+        """All addresses that the node listens on."""
         return [each for each in (self.endpoint, self.http, self.etcd) if each is not None]
 
 
@@ -165,14 +166,15 @@ _OPTIONS = {
     for each in attrs.fields(Settings)
     if (option := each.metadata.get("option"))
 }
-"""The field of Settings -> name, short name, default, help, bounds."""
+"""Maps each Settings field to its option: (name, short name, default, help, bounds)."""
 
 
 def _with_source(problem: str, configured: Sequence[Argument]) -> str:
-    """Return a message about an option, after the line or the variable that has set the option."""
+    """Prefix an error message with the config file line or variable that set the bad option."""
     for name in re.findall(r"--([a-z-]+)", problem.partition(": write")[0]):
         found = [each for each in configured if each.name == name]
-        if len(found) > 1:  # a list, whose message repeats the wrong element
+        # A list option has several values.  Pick the one that the message quotes.
+        if len(found) > 1:
             head = problem.partition(": ")[0]
             found = [each for each in found if (each.value or "").partition("=")[0] in head]
         if found:
@@ -184,9 +186,9 @@ class Options(usage.Options):
     """The command line of ``twist uring`` and ``twistd -n uring``."""
 
     settings: Settings
-    """Set by :meth:`postOptions`."""
+    """The validated settings, set by :meth:`postOptions`."""
     words: Sequence[str] = ()
-    """All options, including those from the environment and from the file."""
+    """All arguments, including those derived from the environment and the config file."""
 
     optFlags = [
         *(
@@ -225,10 +227,10 @@ class Options(usage.Options):
         self["allow-origins"] = []
         self["limits"] = {}
         self.warnings: list[str] = []
-        """Warnings about probable mistakes, which do not prevent a start."""
+        """Warnings about likely mistakes that don't prevent the node from starting."""
 
     def parseOptions(self, options: Any = None) -> None:
-        """Parse the options from the file, the environment and the command line, in this order."""
+        """Parse the config file, the environment and the command line.  Later sources win."""
         given = list(sys.argv[1:] if options is None else options)
         names = self.names_in(given)
         file = names.get("config") or getenv("URING_CONFIG")
@@ -244,15 +246,15 @@ class Options(usage.Options):
             raise usage.UsageError(_with_source(str(problem), configured)) from None
 
     def names_in(self, given: list[str]) -> dict[str, str]:
-        """Return the options on the command line by their full names, with their last values."""
+        """Return a mapping from the full name of each option in ``given`` to its last value."""
         try:
             pairs, _ = getopt.getopt(given, self.shortOpt, self.longOpt)
         except getopt.GetoptError:
-            return {}  # super().parseOptions() will report it
+            return {}  # super().parseOptions() will report the error
         return {self.synonyms[word.lstrip("-")]: value for word, value in pairs}
 
     def configurable(self) -> dict[str, Kind]:
-        """Return the options that can be set in the file and in the environment."""
+        """Return the options that can be set in the config file or the environment."""
         known = dict.fromkeys(("allow-host", "allow-origin", "limit", "peer"), Kind.LIST)
         known |= {str(each[0]): Kind.VALUE for each in self.optParameters}
         known |= {str(each[0]): Kind.FLAG for each in self.optFlags}
@@ -300,14 +302,14 @@ class Options(usage.Options):
     opt_p = opt_peer
 
     def parseArgs(self, *words: str) -> None:
-        """Refuse arguments that are not options."""
+        """Reject positional arguments."""
         if words:
             raise usage.UsageError(
                 f"{quoted(words[0])} does not belong to an option: use -p HOST:PORT for each peer"
             )
 
     def postOptions(self) -> None:
-        """Check the options together, and set :attr:`settings`."""
+        """Validate the combination of options, and set :attr:`settings`."""
         for name, port in (("endpoint", 8080), ("http", 9080), ("etcd", 2379)):
             if self[name] is not None:
                 self[name] = values.listening_address(name, self[name], f"127.0.0.1:{port}")
@@ -339,7 +341,7 @@ class Options(usage.Options):
         )
 
     def _complete_cluster(self) -> None:
-        """Add the initial members to the peers, and the node's certificate to its endpoints."""
+        """Add the initial members as peers, and default TLS endpoints to the peer certificate."""
         for name in ("endpoint", "http", "etcd"):
             self[name] = with_certificate(self[name], self["peer-cert"], self["peer-key"])
         try:

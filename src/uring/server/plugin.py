@@ -1,4 +1,4 @@
-"""The plugin for twist and twistd.  It imports the service when the options are known."""
+"""The plugin for twist and twistd.  It delays importing the service until options are parsed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ class Options(of_a_node.Options):
     """The command line of ``twist uring`` and ``twistd -n uring``."""
 
     def parseOptions(self, options: Any = None) -> None:
-        """Report an error in one line.  twist and twistd would bury it in their whole help."""
+        """Parse the options, and report a usage error in a single line.
+
+        twist and twistd would otherwise bury the error in their full help text.
+        """
         try:
             super().parseOptions(options)
         except UsageError as problem:
@@ -34,7 +37,9 @@ class Options(of_a_node.Options):
             raise SystemExit(os.EX_USAGE if is_twist and not is_check else 1) from None
 
     def postOptions(self) -> None:
-        """With --check-config, check whether a node would start, and exit."""
+        """Print any warnings.  With --check-config, also check that the node could start, then
+        exit.
+        """
         super().postOptions()
         for text in self.warnings:
             print(f"uring: warning: {one_line(text)}", file=sys.stderr)
@@ -64,7 +69,8 @@ class Options(of_a_node.Options):
 
 def makeService(options: Options) -> IService:
     """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
-    # Modules are never garbage.  Searching them for it would take a tenth of the time of the start.
+    # Disable the garbage collector during the import.  Modules never become garbage, and scanning
+    # them would take a tenth of the startup time.
     gc.disable()
     try:
         from uring.server import process

@@ -1,4 +1,4 @@
-"""A service with a process of its own: its signals, its memory and its end."""
+"""Process-wide concerns of a standalone service: signals, memory tuning and exiting."""
 
 from __future__ import annotations
 
@@ -31,17 +31,19 @@ from uring.server.watchdog import Watchdog, exit_after
 __all__ = ["Options", "makeService"]
 
 STOP_SECONDS = 3.0
-"""The process ends this long after SIGTERM, even if something hangs.  The next start recovers."""
+"""The shutdown timeout.  The process exits this long after SIGTERM even if something hangs, and
+recovers on the next start."""
 GC_THRESHOLDS = (20_000, 50, 100)
-"""Objects for a command live until it is answered.  With the default of 700, the garbage collector
-checks thousands of them again and again, and frees nothing."""
+"""The thresholds for gc.set_threshold().  A command's objects stay alive until its reply is sent.
+With the default threshold of 700, the collector would scan thousands of them repeatedly without
+freeing any."""
 
 
 def makeService(options: Options) -> IService:
-    """Return a node that owns the process.  Called by ``twist`` and ``twistd``.
+    """Return a node service that owns the process.  Called by ``twist`` and ``twistd``.
 
-    It changes the reactor's clock, the log and signal handlers, and ends the process after a fatal
-    error.  :class:`uring.server.embedded.EmbeddedNode` does none of this.
+    The service replaces the reactor's clock, the log format and signal handlers, and exits the
+    process after a fatal error.  :class:`uring.server.embedded.EmbeddedNode` does none of this.
     """
     from twisted.internet import reactor
 
@@ -57,17 +59,17 @@ def makeService(options: Options) -> IService:
 
 
 def _etcd_process(settings: Settings, reactor: Any) -> IService:
-    # A node would otherwise spend memory on the client that this service needs.
+    # Imported here so that a regular node doesn't spend memory on the etcd client.
     from uring.server.etcd_service import EtcdService
 
     class EtcdProcess(Process, EtcdService):
-        """The process of ``--engine``."""
+        """The standalone service for ``--engine``."""
 
     return EtcdProcess(settings, reactor)
 
 
 class Process(ApiService):
-    """A mixin for the service of this process."""
+    """A mixin for a service that owns its process."""
 
     log_namespace = ""
 
@@ -77,7 +79,7 @@ class Process(ApiService):
         self._has_stopped = False
 
     def startService(self) -> None:
-        """Start the service, or end the process with one line that says what to do."""
+        """Start the service.  On failure, exit with a one-line message that says what to do."""
         raise_limit()
         globalLogPublisher.addObserver(self._unhandled)
         try:
@@ -106,15 +108,17 @@ class Process(ApiService):
         self.addService(SystemdNotifier(self.reactor, status))
 
     def _handle_signals(self) -> None:
-        """Let the process exit with code 0 on SIGTERM, and read certificates again on SIGHUP."""
+        """Install signal handlers: SIGTERM exits with code 0, and SIGHUP reloads certificates."""
         call = self.reactor.callFromThread
         signal.signal(signal.SIGTERM, lambda *arguments: call(self._stop_reactor))
-        # Otherwise, closing the terminal ends the process.  `systemctl reload` must never do that.
+        # Without certificates, SIGHUP keeps its default action so that closing the terminal kills
+        # the process.  Under systemd it is always handled, because `systemctl reload` must never
+        # kill the node.
         if self.security.has_files or "NOTIFY_SOCKET" in os.environ:
             signal.signal(signal.SIGHUP, lambda *arguments: call(self.reload_certificates))
 
     def _limit_stop(self) -> None:
-        """End the process after :data:`STOP_SECONDS`, unless the node had stopped earlier."""
+        """Force an exit after :data:`STOP_SECONDS`, unless the node has already stopped."""
         if not self._has_stopped:
             exit_after(STOP_SECONDS, 1)
 
@@ -126,7 +130,7 @@ class Process(ApiService):
         self._has_stopped = True
 
     def _stop_reactor(self) -> None:
-        with suppress(ReactorNotRunning):  # it is already stopping
+        with suppress(ReactorNotRunning):  # The reactor may already be stopping.
             self.reactor.stop()
 
     def fail_stop(self, reason: str) -> None:
@@ -137,18 +141,21 @@ class Process(ApiService):
         exit_after(STOP_SECONDS, 1)
 
     def _progress(self) -> int:
-        """Return a number that grows while the reactor is blocked by useful work."""
+        """Return a counter that keeps increasing while useful work blocks the reactor.
+
+        The watchdog uses it to tell a long operation from a hang.
+        """
         return 0
 
     def _on_hang(self, reason: str) -> None:
-        """End the process.  Called in the watchdog's thread, because the reactor hangs."""
-        exit_after(1.0, 1)  # writing to the log may hang, too
+        """Exit the process.  Called from the watchdog thread when the reactor hangs."""
+        exit_after(1.0, 1)  # Schedule the exit first, in case logging hangs too.
         self.log.critical("uring stops: {reason}", reason=reason)
         os._exit(1)
 
 
 class NodeProcess(Process, NodeService):
-    """The process of a node."""
+    """A node that runs as a standalone process."""
 
     def _progress(self) -> int:
         return self.node.context.state_machine.work.steps

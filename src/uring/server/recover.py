@@ -1,8 +1,8 @@
-"""Recovery of a cluster whose quorum is lost for good: one survivor becomes the only member.
+"""Recovers from permanent loss of quorum by making one surviving node the only member.
 
-Writes that the lost majority acknowledged and that never reached this node are gone.  So the data
-directory is copied first.  The result is a new cluster (see uring.server.new_cluster), which old
-members cannot join by mistake with their old data.
+Writes that the lost majority acknowledged but never replicated to this node are lost, so the data
+directory is copied first.  The result is a new cluster (see uring.server.new_cluster), which
+prevents old members from accidentally joining with their old data.
 """
 
 from __future__ import annotations
@@ -50,15 +50,20 @@ recover, but start this node as usual."""
 
 
 def copy_directory(path: Path) -> Path:
-    """Copy the directory beside itself, durably, and return the copy's path.  Raises OSError."""
+    """Make a durable copy of the directory next to it, and return the copy's path.
+
+    Raises OSError.
+    """
     owner = path.stat()
-    # systemd links to a directory that other users cannot enter, and the copy has to stay there.
+    # systemd makes the data directory a symlink into a directory that other users can't enter.
+    # Resolve the link so that the copy gets the same protection.
     real = path.resolve() if path.is_symlink() else path
     copy = real.with_name(f"{real.name}.backup-{time.strftime('%Y%m%dT%H%M%S')}")
     partial = copy.with_name(f"{copy.name}.partial")
     try:
         shutil.copytree(path, partial)
-        partial.chmod(DIRECTORY_MODE)  # the original may be from an earlier release
+        # An earlier release may have created the original with other permissions.
+        partial.chmod(DIRECTORY_MODE)
         for each in (partial, *partial.rglob("*")) if os.geteuid() == 0 else ():
             os.chown(each, owner.st_uid, owner.st_gid)
         os.sync()
@@ -66,14 +71,14 @@ def copy_directory(path: Path) -> Path:
         os.sync()
     except OSError as problem:
         shutil.rmtree(partial, ignore_errors=True)
-        # shutil.Error has a list of (source, destination, reason).
+        # shutil.Error carries a list of (source, destination, reason) tuples.
         reason = problem.args[0][0][2] if isinstance(problem, shutil.Error) else problem
         raise OSError(f"{path} cannot be copied to {copy}: {reason}; nothing was changed") from None
     return copy
 
 
 def _unapplied(directory: DataDirectory) -> Iterator[list[Entry]]:
-    """Yield batches of the log entries that are not applied to the state."""
+    """Yield the log entries that haven't been applied to the state yet, in batches."""
     log = directory.log
     applied = directory.state.applied_index
     while applied < log.last_index():
@@ -83,7 +88,7 @@ def _unapplied(directory: DataDirectory) -> Iterator[list[Entry]]:
 
 
 def members_of(directory: DataDirectory) -> dict[int, str]:
-    """Return the address of each member, as of the end of the log."""
+    """Return each member's address by node ID, including unapplied membership changes."""
     lines = directory.state.member_addresses
     members = {node_id: load_member(line).address for node_id, line in lines.items()}
     for entry in (each for entries in _unapplied(directory) for each in entries):
@@ -100,11 +105,11 @@ def members_of(directory: DataDirectory) -> dict[int, str]:
 
 
 def apply_log(directory: DataDirectory) -> int:
-    """Apply every entry of the log and return the last index.
+    """Apply every log entry, and return the last index.
 
-    An entry that is not known to be committed may be: perhaps the leader that counted the votes was
-    lost before it could announce the result.  So all entries are kept.  Of membership changes, only
-    the cluster version is applied, because the membership will be replaced.
+    Entries that aren't known to be committed are applied too.  They may in fact be committed, if
+    the leader was lost before it could announce the commit.  From membership changes, only the
+    cluster version is applied, because the membership is about to be replaced.
     """
     machine = StateMachine()
     state = directory.state
@@ -130,9 +135,9 @@ def _apply_version(transaction: StateTransaction, present: int, entry: Entry) ->
 
 
 def recover(directory: DataDirectory, advertise: str | None) -> None:
-    """Make the node of an open directory the only member of a new cluster.
+    """Make the node that owns the open ``directory`` the only member of a new cluster.
 
-    Can be repeated after an interruption at any step.  Raises StoreFailed, ValueError.
+    It is safe to retry after an interruption at any step.  Raises StoreFailed or ValueError.
     """
     identity = directory.identity
     if not identity.cluster_id or not directory.log.last_index():
@@ -150,7 +155,7 @@ def recover(directory: DataDirectory, advertise: str | None) -> None:
 
 @contextmanager
 def opened(path: Path, node_id: int) -> Iterator[DataDirectory]:
-    """Open the data directory of a node that does not run.  Raises DirectoryError, ValueError."""
+    """Open a stopped node's data directory.  Raises DirectoryError or ValueError."""
     if not (path / JOURNAL).is_file():
         raise ValueError(f"{path} is not the data directory of a node; add --data-dir DIR")
     with as_owner(path) as place:
@@ -187,7 +192,7 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
 
 
 def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
-    """Recover a member with format 1, which is how a whole cluster is upgraded."""
+    """Recover a data directory that is in format 1.  This is how a whole cluster is upgraded."""
     from uring.raft_node.format1 import directories
 
     def found(directory: DataDirectory, address: str) -> None:
@@ -199,7 +204,7 @@ def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
 
 
 def warning(path: Path, node_id: int) -> str:
-    """Return where the log of a node ends, and the consequences of a recovery."""
+    """Return the text that shows the node's last log entry and warns of what a recovery does."""
     if has_format_1(path):
         from uring.raft_node.format1 import directories
 
@@ -220,7 +225,7 @@ def warning(path: Path, node_id: int) -> str:
 
 
 def _listens(address: str) -> bool:
-    """Tell whether anything accepts connections at ``address``."""
+    """Return whether anything accepts connections at ``address``."""
     try:
         with socket.create_connection(parse(address), CONNECT_SECONDS):
             return True

@@ -1,4 +1,4 @@
-"""Create a new cluster with one node from a backup (see uring.server.new_cluster)."""
+"""Restores a backup as a new single-node cluster (see uring.server.new_cluster)."""
 
 from __future__ import annotations
 
@@ -20,11 +20,12 @@ from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
 
 _NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
-"""The folders that an empty volume may have: of its file system, and of an interrupted restore."""
+"""Entries to ignore when checking that a directory is empty.  They are created by file systems or
+left by an interrupted restore."""
 
 
 def check(path: Path) -> Manifest:
-    """Read and check a whole backup, and return its manifest.  Raises BackupDamaged, OSError."""
+    """Verify a whole backup, and return its manifest.  Raises BackupDamaged or OSError."""
     with path.open("rb") as file:
         return BackupReader(file).verify()
 
@@ -36,7 +37,7 @@ def restore_file(
     advertise: str,
     progress: Callable[[int], None] = lambda size: None,
 ) -> Manifest:
-    """Fill ``data_dir``, which is new or empty, from the backup at ``path``.
+    """Restore the backup at ``path`` into ``data_dir``, which must be new or empty.
 
     ``progress`` is called with the size of each chunk.  Raises DirectoryError, OSError or
     ValueError, each with a message for the user.
@@ -52,12 +53,13 @@ def restore_file(
         backup = BackupReader(file)
         if not backup.has_format_1 and backup.manifest.cluster_version > VERSION:
             raise ValueError(f"restore this backup with uring {backup.manifest.version} or newer")
-        # If root restores onto a volume, the node's user must own the new files, too.
+        # When root restores into an existing volume, act as the volume's owner so that the node can
+        # write to the new files.
         with nullcontext(data_dir) if is_new else as_owner(data_dir) as place:
             try:
                 _fill(place, backup, node_id, advertise, progress)
             except BaseException as problem:
-                _discard(place, is_new)  # no node must start with incomplete data
+                _discard(place, is_new)  # A node must never start from incomplete data.
                 if isinstance(problem, SnapshotRejected | StoreFailed):
                     raise ValueError(str(problem)) from problem
                 raise
@@ -81,7 +83,7 @@ def _fill(
 
 
 def _discard(path: Path, also_itself: bool) -> None:
-    """Remove what a failed restore has written, unless a node has opened the directory since."""
+    """Remove the files of a failed restore, unless a node has locked the directory meanwhile."""
     if not path.is_dir():
         return
     with suppress(DirectoryError, OSError), lock_directory(path):
@@ -97,7 +99,10 @@ def _discard(path: Path, also_itself: bool) -> None:
 def _install(
     directory: DataDirectory, backup: BackupReader, progress: Callable[[int], None]
 ) -> None:
-    """Replace the state by that of the backup.  Raises BackupDamaged, SnapshotRejected."""
+    """Replace the directory's state with the backup's.
+
+    Raises BackupDamaged or SnapshotRejected.
+    """
     writer = directory.state.snapshot_writer()
     try:
         for chunk in backup.chunks():

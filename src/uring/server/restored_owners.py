@@ -1,9 +1,10 @@
-"""The holders of locks and the workers in a state that is restored or recovered.
+"""Invalidates the lock holders and workers in a restored or recovered state.
 
-The state may be older than what they did last.  If they have kept running, their old keys would
-give them locks and partitions back, with old tokens.  So their leases are ended.  But they may not
-notice that until the time of the lease is over.  Each lease is therefore replaced by one of the
-same length that nobody knows, and thus nobody renews.  Its keys keep others waiting meanwhile.
+The state may predate these processes' latest actions.  If they are still running, their old keys
+would give them back their locks and partitions, with stale fencing tokens.  So their leases are
+revoked.  However, a process may not notice the revocation until its lease's TTL has passed.  Each
+lease is therefore replaced by a placeholder with the same TTL, which no client knows or renews.
+The placeholder's keys keep other processes waiting until it expires.
 """
 
 from __future__ import annotations
@@ -38,9 +39,10 @@ from uring.core.recipes.timers import ClaimInfo, Keys
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
-    """Replace the owners that ``state`` has, after ``revision``; return the last revision used.
+    """Replace each owner's lease with a placeholder, and return the last revision used.
 
-    The changes are not added to the history, so the caller must skip these revisions.
+    The changes use the revisions after ``revision``.  They aren't recorded in the history, so the
+    caller must skip those revisions.
     """
     replacement = _Replacement(transaction, Batch(revision, RULES, Work()))
     partitions = list(_all_partitions(state))
@@ -51,7 +53,7 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
             attached = [KeyValue(name, state.get(name) or b"") for name in names]
             replacement.replace_lease(lease, attached)
             items += attached
-    # The order of creation tells who has a lock.
+    # Recreate the keys in their original order, because creation order determines who holds a lock.
     for item in sorted(items, key=lambda each: each.create_revision):
         replacement.store_again(item)
     for prefix in dict.fromkeys(filter(None, (claims_of(item.key) for item in items))):
@@ -63,8 +65,8 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
 
 
 def _stands_for_holder(name: bytes, lease: int) -> bool:
-    """Tell whether a process that renews ``lease`` owns something by the key ``name``."""
-    is_grace = kind_of(name[1:]) == "stopped"  # never renewed
+    """Return whether the key ``name`` marks ownership by a process that renews ``lease``."""
+    is_grace = kind_of(name[1:]) == "stopped"  # A stopped worker's lease is never renewed.
     return name[:1] == CLIENT and is_running(name[1:], lease) and not is_grace
 
 
@@ -84,25 +86,28 @@ class _Replacement:
         keys.delete_all(self._transaction, attached, self.batch)
         leases.end(self._transaction, lease, self.batch.revision)
         granted = leases.grant(self._transaction, Grant(lease.ttl_ms))
-        assert isinstance(granted, Lease), granted  # there was such a lease a moment ago
+        # The old lease had the same TTL, so the grant can't fail.
+        assert isinstance(granted, Lease), granted
         self._new_leases[lease.id] = granted.id
 
     def store_again(self, item: KeyValue) -> None:
-        """Create a key of an ended lease anew, so that its old token is refused."""
+        """Recreate a revoked lease's key on the placeholder lease, invalidating its old token."""
         lease = self._new_leases[item.lease]
         if is_worker_key(item.key):
             return
         self._put(item.name, item.value, lease)
         name = item.key.rpartition(b"/")[0]
         if is_lock_key(item.key, item.lease) and not is_in_queue(name, item.key, lease):
-            # uring's clients heed a key of etcd's clients only if it has the lease in its name.
+            # uring's clients only respect an etcd client's lock key if its name contains its lease
+            # ID.  The old name doesn't match the placeholder lease, so add a key that does.
             self._put(CLIENT + lock_key(name, lease), item.value, lease)
 
     def claim_again(self, item: KeyValue) -> None:
-        """Create the claim of a timer anew, so that its old token is refused.
+        """Recreate a timer's claim, so that its old fencing token is rejected.
 
-        The claim is then newer than the key of its worker again, and lasts as long as that.  So
-        does its slot, which must have the revision of the claim.
+        This also makes the claim newer than its worker's recreated key, so it stays valid for as
+        long as that key exists.  The claim's slot is recreated too, because it must have the same
+        revision as the claim.
         """
         if (claim := ClaimInfo.decode(item.value)) is None:
             return
@@ -116,14 +121,14 @@ class _Replacement:
         self._put(item.name, item.value)
 
     def reserve_partitions(self, found: Partitions) -> None:
-        """Let the partitions of each worker wait, as they do for a worker that was stopped.
+        """Keep each worker's partitions reserved for a grace period, as for a stopped worker.
 
-        When a worker has ended its work, it deletes its key below ``stopped/``.
+        A worker that has finished its work ends the wait by deleting its key under ``stopped/``.
         """
         waiting: dict[int, int] = {}
         for each in found.owned:
             if each.worker in found.stopped and each.worker not in found.workers:
-                continue  # this worker had stopped for good
+                continue  # This worker had already stopped permanently.
             self._delete(found.owner_key(each.worker, each.number))
             if found.is_served(each) and each.worker in self._new_leases:
                 lease = waiting[each.worker] = self._new_leases[each.worker]

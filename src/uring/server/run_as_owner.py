@@ -1,7 +1,7 @@
-"""Work in a data directory as its owner.
+"""Lets root work in a data directory as the directory's owner.
 
-LevelDB creates files whenever it opens a database.  If they belonged to root, the node could not
-start any more.
+LevelDB creates files whenever it opens a database.  If root owned those files, the node would be
+unable to start.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from pathlib import Path
 
 @contextmanager
 def as_owner(path: Path) -> Iterator[Path]:
-    """Let root act as the owner of ``path``.  Other users stay as they are.
+    """Temporarily switch to the owner of ``path`` if running as root; otherwise do nothing.
 
-    Yields the path to use meanwhile: see :func:`reachable`.
+    Yields the path to use inside the block (see :func:`reachable`).
     """
     with reachable(path) as place:
         if os.geteuid() != 0:
@@ -26,7 +26,7 @@ def as_owner(path: Path) -> Iterator[Path]:
         found = place.stat()
         group = os.getegid()
         groups = os.getgroups()
-        with suppress(KeyError):  # in containers the owner may have no name
+        with suppress(KeyError):  # In a container, the owner may have no passwd entry.
             name = pwd.getpwuid(found.st_uid).pw_name
             os.setgroups(os.getgrouplist(name, found.st_gid))
         os.setegid(found.st_gid)
@@ -41,10 +41,11 @@ def as_owner(path: Path) -> Iterator[Path]:
 
 @contextmanager
 def reachable(path: Path) -> Iterator[Path]:
-    """Yield another path to ``path``, which root can still use after it acts as another user.
+    """Yield an alias for ``path`` that still works after root switches to another user.
 
-    Only root can enter /var/lib/private, where systemd keeps the data of services with DynamicUser.
-    Exceptions name the original path.
+    systemd keeps the data of DynamicUser services in /var/lib/private, which only root can enter.
+    The alias goes through /proc/self/fd instead.  Exception messages are rewritten to show the
+    original path.
     """
     if os.geteuid() != 0 or not path.exists() or not os.path.exists("/proc/self/fd"):
         yield path

@@ -1,4 +1,4 @@
-"""Certificates and the shared secret of a node, and the check that nothing is exposed without."""
+"""Loads a node's certificates and shared secret, and rejects insecure configurations."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ class Security:
     peer_tls: PeerTls | None
     secret: Secret | None
     https: dict[str, ClientTls]
-    """TLS for clients, by endpoint."""
+    """The client-facing TLS configuration of each endpoint that uses TLS."""
     _versions: dict[ClientTls | PeerTls, object] = field(factory=dict, init=False)
-    """The state of the files when they were last read."""
+    """The versions of each configuration's files when last loaded, used to detect changes."""
 
     def __attrs_post_init__(self) -> None:
         self._versions.update({tls: file_versions(*tls.files.paths) for tls in self.all_tls})
@@ -39,7 +39,7 @@ class Security:
         return [tls for tls in (self.peer_tls, *self.https.values()) if tls is not None]
 
     def reload(self, only_changed: bool = False) -> None:
-        """Read the certificates again; keep the old ones where this fails."""
+        """Reload the certificates.  If one fails to load, its previous version stays in use."""
         for tls in self.all_tls:
             versions = file_versions(*tls.files.paths)
             if only_changed and versions == self._versions[tls]:
@@ -54,11 +54,11 @@ class Security:
 
     @property
     def has_files(self) -> bool:
-        """Whether there are certificates that :meth:`reload` can read again."""
+        """Whether there are any certificate files for :meth:`reload` to read."""
         return self.peer_tls is not None or bool(self.https)
 
     def warn_of_tokens(self, settings: Settings, access: Access) -> None:
-        """Log a warning once if there are tokens, and clients can send them without TLS."""
+        """Warn once if tokens are required while an endpoint accepts remote clients without TLS."""
         exposed = _without_tls(settings, self.https)
 
         def check() -> None:
@@ -74,24 +74,26 @@ class Security:
         check()
 
     def expiries(self) -> dict[str, float]:
-        """Return when each file of certificates that is in use expires, in seconds since 1970."""
+        """Return the expiry time (a Unix timestamp) of each certificate file in use."""
         return {file: end for tls in self.all_tls for file, end in tls.expiries.items()}
 
     def names(self) -> frozenset[str]:
-        """Return the host names in the certificates for clients."""
+        """Return the host names in the client-facing certificates."""
         return frozenset().union(*(tls.names for tls in self.https.values()))
 
 
 def secure(settings: Settings, reactor: Any) -> Security:
-    """Read the certificates and the secret.
+    """Load the certificates and the shared secret.
 
-    Raises ValueError if a file cannot be used, or if the settings are insecure without --insecure.
+    Raises ValueError if a file is unusable, or if the settings are insecure and --insecure isn't
+    set.
     """
     https = {}
     for endpoint in settings.endpoints:
         files = listener(reactor, endpoint).files if endpoint.startswith("ssl:") else None
         if files is not None:
-            # Clients of gRPC offer only HTTP/2, and those that offer both want JSON.
+            # Prefer HTTP/1.1 in ALPN. gRPC clients offer only HTTP/2, so a client that offers both
+            # wants the JSON API.
             http2 = (b"h2",) if endpoint == settings.etcd else ()
             files = evolve(files, authorities=settings.client_ca)
             https[endpoint] = ClientTls(files, (b"http/1.1", *http2), endpoint == settings.http)
@@ -111,7 +113,7 @@ def _without_tls(settings: Settings, https: dict[str, ClientTls]) -> list[str]:
 
 def _peer_tls(settings: Settings) -> PeerTls | None:
     if settings.peer_ca is None or settings.peer_cert is None or settings.peer_key is None:
-        return None  # the options require all three or none
+        return None  # Option validation ensures that all three are set or none.
     files = Files(settings.peer_cert, settings.peer_key, authorities=settings.peer_ca)
     return PeerTls(settings.node_id, files)
 
@@ -128,7 +130,7 @@ def _secret(settings: Settings) -> Secret | None:
             text = file.read(SECRET_BYTES_MAX + 1)
             mode = os.fstat(file.fileno()).st_mode
     except OSError as error:
-        # The message does not repeat the name, which might be the secret itself.
+        # Don't include the file name in the message: the user may have passed the secret itself.
         raise ValueError(
             f"--peer-secret-file is not a readable file ({error.strerror}); it takes a path, "
             "never the secret"

@@ -1,4 +1,4 @@
-"""The service of a node: creates its components, and starts and stops them in order."""
+"""The node service, which creates a node's components and starts and stops them in order."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ from uring.server.startup_checks import open_data
 
 HAND_OVER_SECONDS = 1.0
 ARCHIVE_STOP_SECONDS = 5.0
-"""How long a stopping node waits for the disk of its backups, which may hang."""
+"""How long shutdown waits for the backup thread, whose disk may hang."""
 
 
 class NodeService(ApiService):
-    """A node.  :class:`uring.server.process.NodeProcess` adds what concerns the whole process."""
+    """A node.  :class:`uring.server.process.NodeProcess` adds the process-wide behavior."""
 
     def __init__(self, settings: Settings, reactor: Any) -> None:
         super().__init__(settings, reactor)
@@ -69,16 +69,17 @@ class NodeService(ApiService):
         )
 
     def _open(self) -> None:
-        """Read the certificates, and open the data directory."""
+        """Load the certificates and open the data directory."""
         super()._open()
         self._directory = open_data(self.settings)
         self._add(stop=self._directory.close)
         if self._directory.log.last_index() and not self._directory.identity.cluster_id:
-            # The process ended while it founded a cluster.
+            # A log without a cluster ID means that the process died while bootstrapping a cluster.
+            # Finish the bootstrap.
             found_cluster(self._directory, self._address, os.urandom(16))
 
     def _create(self) -> None:
-        """Create the components, and add them in the order in which they start."""
+        """Create the components and add them in startup order."""
         settings = self.settings
         directory = self._directory
         reactor = self.reactor
@@ -117,7 +118,7 @@ class NodeService(ApiService):
             self._add(partial(self._create_ring, node.engine, settings.ring_size))
 
     def _create_formation(self, node: Node, mesh: Mesh) -> None:
-        """Create what founds a new cluster, and gives it its first token and its members."""
+        """Create the components that bootstrap a cluster and add its first token and members."""
         settings = self.settings
         if settings.initial_token is not None:
             token = Token(*token_digest(settings.initial_token), "admin", name=INITIAL)
@@ -215,7 +216,10 @@ class NodeService(ApiService):
         return node
 
     def _withdraw(self, node: Node, mesh: Mesh, evidence: str) -> None:
-        """Leave the cluster alone: a clone would otherwise displace the original's connections."""
+        """Disconnect from the cluster because this node's log has diverged.
+
+        If this node is a clone of another, its connections would keep displacing the original's.
+        """
         node.withdraw(evidence)
         mesh.stop()
 
@@ -223,12 +227,15 @@ class NodeService(ApiService):
         self.node.release_caches()
 
     def _process_facts(self) -> dict[str, float]:
-        """Return facts about the disk (in bytes), the uptime in seconds, and the wall clock."""
+        """Return the disk's size and free space in bytes, the uptime, and the wall clock time.
+
+        ``data_exposed`` reports whether other users can access the data directory.
+        """
         path = self._directory.path
         try:
             disk = shutil.disk_usage(path)
             exposed = is_exposed(path)
-        except OSError as error:  # the directory is gone
+        except OSError as error:  # The data directory has disappeared.
             raise self._directory.state.health.fail(error) from error
         uptime = self.reactor.seconds() - self._started_at
         return {
@@ -261,7 +268,7 @@ class NodeService(ApiService):
             await thread.stop().addTimeout(ARCHIVE_STOP_SECONDS, self.reactor)
 
     async def _stop_node(self, node: Node) -> None:
-        """Transfer the leadership and finish the commands; then fail all waiting requests."""
+        """Hand over leadership and finish in-flight commands, then fail any remaining requests."""
         handing_over = node.hand_over()
         handing_over.addTimeout(HAND_OVER_SECONDS, self.reactor).addErrback(lambda failure: None)
         await handing_over
@@ -271,24 +278,25 @@ class NodeService(ApiService):
 # -- the settings of the node and of its Raft core, derived from the options -----------------------
 
 APPLY_BYTES = 256 * 1024
-"""Entries that are read from the log at once, to be applied."""
+"""The maximum size of the log entries that are read and applied in one batch."""
 APPEND_BYTES = 512 * 1024
 INFLIGHT_BYTES = 2 << 20
-"""Entries in one message to a follower, and in all unanswered ones.  They block the reactors of
-both nodes: 16 MB took a leader 130 ms, and a follower 450 ms."""
+"""The maximum size of the entries in one message to a follower (APPEND_BYTES) and in all
+unacknowledged messages (INFLIGHT_BYTES).  Processing entries blocks the reactor on both nodes: 16
+MB took 130 ms on a leader and 450 ms on a follower."""
 TICK_SECONDS_MAX = 0.05
-"""With ticks shorter than the heartbeat, election time-outs differ more: there are fewer split
-votes."""
+"""The target length of a Raft tick.  Ticks shorter than the heartbeat interval allow more distinct
+randomized election timeouts, which makes split votes less likely."""
 
 
 def tick_seconds(settings: Settings) -> float:
-    """Return the length of a tick; the heartbeat interval is a multiple of it."""
+    """Return the length of a Raft tick, chosen to divide the heartbeat interval evenly."""
     heartbeat = settings.heartbeat_ms / 1000
     return heartbeat / max(1, round(heartbeat / TICK_SECONDS_MAX))
 
 
 def raft_settings(settings: Settings, directory: DataDirectory) -> RaftSettings:
-    """Return the settings of the Raft core, whose times are ticks."""
+    """Return the Raft core's settings, with durations converted to ticks."""
     tick = tick_seconds(settings)
     return RaftSettings(
         node_id=settings.node_id,
@@ -298,14 +306,15 @@ def raft_settings(settings: Settings, directory: DataDirectory) -> RaftSettings:
         max_append_bytes=APPEND_BYTES,
         max_inflight_bytes=INFLIGHT_BYTES,
         max_committed_bytes_per_ready=APPLY_BYTES,
-        # Everything that is uncommitted may have to be written at once.
+        # All uncommitted entries may have to be written to the journal in one batch, so they must
+        # fit in it.
         max_uncommitted_bytes=directory.log.journal.file.size // 4,
         applied=directory.state.applied_index,
     )
 
 
 def node_settings(settings: Settings, address: str, data_dir: Path) -> NodeSettings:
-    """Return the settings of the node that other nodes reach at ``address``."""
+    """Return the node's settings.  ``address`` is where other nodes reach it."""
     return NodeSettings(
         node_id=settings.node_id,
         address=address,

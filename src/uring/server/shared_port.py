@@ -1,4 +1,4 @@
-"""One listening port for nodes and HTTP clients, told apart by the first bytes of a connection."""
+"""Serves peers and HTTP clients on one port, telling them apart by their first bytes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TLS_HANDSHAKE = b"\x16"
 
 
 def _response(error: BadRequest) -> bytes:
-    """Return a complete response, in the same form as those of the API."""
+    """Return a raw HTTP 400 response for ``error``, in the API's problem+json format."""
     body = (
         f'{{"type":"about:blank","title":"Bad Request","status":400,"code":"{error.code}",'
         f'"detail":"{error}"}}'
@@ -38,7 +38,7 @@ USE_HTTP = _response(BadRequest("this port does not speak TLS: use http://"))
 
 
 class ProtocolDetector(Protocol):
-    """Reads until the protocol is known, then passes the transport on to it."""
+    """Buffers incoming data until the protocol is known, then hands the transport over to it."""
 
     transport: Any
 
@@ -47,7 +47,7 @@ class ProtocolDetector(Protocol):
         self._address = address
         self._received = b""
         self._is_queued = False
-        """Whether this is a client that waits for its share of the reactor's time."""
+        """Whether this client connection is paused until the reactor has time to accept it."""
 
     def connectionMade(self) -> None:
         factory = self._factory
@@ -71,7 +71,10 @@ class ProtocolDetector(Protocol):
             self._accept_client()
 
     def _accept_client(self) -> None:
-        """Accept a client when it is its turn, because a TLS handshake takes a millisecond."""
+        """Accept a client connection, or queue it if this reactor iteration's budget is spent.
+
+        Accepting counts against the budget because a TLS handshake takes a millisecond.
+        """
         self._decided()
         turns = self._factory.turns
         if not turns.enter():
@@ -117,7 +120,8 @@ class ProtocolDetector(Protocol):
             transport.protocol = protocol
         protocol.makeConnection(transport)
         if received:
-            # Between nodes, ``makeConnection`` may have put TLS between transport and protocol.
+            # For a peer connection, ``makeConnection`` may have started TLS.  The buffered data
+            # must then go to the TLS layer instead of the protocol.
             receiver = transport.protocol if protocol.transport is transport else protocol
             receiver.dataReceived(received)
 
@@ -125,15 +129,15 @@ class ProtocolDetector(Protocol):
 class HttpsFactory(TLSMemoryBIOFactory):
     def buildProtocol(self, addr: IAddress | None) -> Any:
         protocol = super().buildProtocol(addr)
-        # There is no protocol for HTTP if there are too many connections.
+        # The HTTP factory returns no protocol when the connection limit is reached.
         return None if protocol.wrappedProtocol is None else protocol
 
 
 class _WithoutAlpn(Factory):
-    """Hides that a site can negotiate protocols, because our TLS context already does this.
+    """Wraps a site to hide its ALPN support from Twisted.  Our TLS context already sets up ALPN.
 
-    Before version 26, Twisted would change the context for each connection, and pyOpenSSL refuses
-    changes of a context that is in use.
+    Twisted before version 26 would otherwise modify the context for every connection, and pyOpenSSL
+    doesn't allow modifying a context that is in use.
     """
 
     def __init__(self, site: Any) -> None:
@@ -144,10 +148,11 @@ class _WithoutAlpn(Factory):
 
 
 class PeerOrHttpFactory(Factory):
-    """Passes connections on to the factory ``peers`` (None to accept no nodes) or ``http``.
+    """Routes each connection to the ``peers`` factory or the ``http`` factory.
 
-    With the TLS options ``https``, clients must use TLS.  Those beyond the limits are passed on to
-    ``overflow``, or closed without it.
+    If ``peers`` is None, the port doesn't accept other nodes.  If ``https`` (the TLS options) is
+    given, clients must use TLS.  Clients that exceed the connection limits go to the ``overflow``
+    factory, or are disconnected if there is none.
     """
 
     noisy = False
@@ -176,12 +181,12 @@ class PeerOrHttpFactory(Factory):
         self.limits = limits or PeerLimits()
         self.turns = turns or FairShare(clock)
         self.undecided: dict[ProtocolDetector, None] = {}
-        """Connections whose protocol is unknown, the oldest first."""
+        """The connections whose protocol isn't known yet, oldest first."""
         self._clients: Counter[str] = Counter()
-        """The number of clients' connections by address."""
+        """The number of open client connections per IP address."""
 
     def add_undecided(self, connection: ProtocolDetector) -> None:
-        """Add a connection; close the oldest one if there are too many."""
+        """Track a connection of unknown protocol.  If there are too many, close the oldest."""
         self.undecided[connection] = None
         if len(self.undecided) > self.limits.undecided:
             next(iter(self.undecided)).time_out()
@@ -196,18 +201,23 @@ class PeerOrHttpFactory(Factory):
         return protocol
 
     def _count_client(self, address: IAddress | None, transport: Any) -> bool:
-        """Count a client's connection until it ends; return False if its address has too many."""
+        """Count a client connection until it closes.  Return False if its address is at
+        the limit.
+        """
         host = getattr(address, "host", None)
         if host is None:  # a Unix socket
             return True
         if self._clients[host] >= self.limits.clients_per_address:
             return False
         self._clients[host] += 1
-        # Protocols replace each other, so only the transport sees the end of the connection.
+        # Hook into the transport to detect the close, because the protocol may be replaced during
+        # the connection's lifetime.
         connection_lost = transport.connectionLost
 
         def lost(reason: Any) -> None:
-            del transport.connectionLost  # a reference cycle would wait for the garbage collector
+            # Break the reference cycle, so that the transport is freed without waiting for the
+            # garbage collector.
+            del transport.connectionLost
             self._clients[host] -= 1
             if not self._clients[host]:
                 del self._clients[host]

@@ -1,4 +1,4 @@
-"""The shell commands that start a node, for messages to operators."""
+"""Builds the shell commands for starting a node that appear in messages to operators."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 TEXT_BYTES_MAX = 1024
-"""Nodes send these texts to each other once a second."""
+"""The maximum size of a command or path.  Nodes send these to each other every second."""
 
 
 def start_command(words: Sequence[str]) -> str:
-    """Return the command, or an empty text if it is not known.
+    """Return the shell command that restarts this node, or "" if it can't be determined.
 
-    ``words`` are all options of the node.  They contain no secrets, only names of files with them.
+    ``words`` are all of the node's arguments.  They are safe to show, because secrets are only ever
+    passed as file names.
     """
     if os.environ.get("SYSTEMD_EXEC_PID") == str(os.getpid()):
         group = Path("/proc/self/cgroup").read_text("utf-8").strip()
@@ -26,15 +27,16 @@ def start_command(words: Sequence[str]) -> str:
     try:
         program = sys.orig_argv[: sys.orig_argv.index("uring") + 1]
         return shown(f"cd {shlex.quote(str(Path.cwd()))} && {shlex.join([*program, *words])}")
-    except (ValueError, OSError):  # another program, or a directory that was removed
+    # The node runs inside another program, or its working directory was deleted.
+    except (ValueError, OSError):
         return ""
 
 
 def twist_uring() -> str:
-    """Return ``twist uring`` in a form that works in this shell.
+    """Return a form of the ``twist uring`` command that works in the user's shell.
 
-    ``uv tool`` and ``pipx`` put only the command ``uring`` on the PATH, and the ``twist`` of
-    another environment does not find the plugin.
+    ``uv tool`` and ``pipx`` only put ``uring`` on the PATH, and a ``twist`` from another
+    environment wouldn't find the plugin.
     """
     own = Path(sysconfig.get_path("scripts"), "twist")
     found = shutil.which("twist")
@@ -44,6 +46,6 @@ def twist_uring() -> str:
 
 
 def shown(text: str) -> str:
-    """Return ``text`` as valid Unicode, or an empty text if it is too long."""
+    """Return ``text`` as valid Unicode, or "" if it exceeds TEXT_BYTES_MAX."""
     data = text.encode("utf-8", "replace")
     return data.decode() if len(data) <= TEXT_BYTES_MAX else ""

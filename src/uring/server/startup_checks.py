@@ -1,4 +1,4 @@
-"""The steps of a start that can fail; ``--check-config`` tries them without starting the node."""
+"""The startup steps that can fail.  ``--check-config`` runs them without starting the node."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _log = Logger(namespace="uring.store")
 
 
 def open_data(settings: Settings) -> DataDirectory:
-    """Open the data directory of a node; convert it if necessary.
+    """Open a node's data directory, converting it from format 1 if necessary.
 
     Raises DirectoryError or ValueError.
     """
@@ -67,7 +67,7 @@ def open_data(settings: Settings) -> DataDirectory:
 
 
 def conversion_problem(path: Path, node_id: int) -> str | None:
-    """Return why a start could not convert a directory of format 1, or None.  Changes nothing."""
+    """Return why converting a format 1 directory would fail, or None.  Doesn't modify it."""
     if not has_format_1(path):
         return None
     from uring.raft_node.format1 import directories
@@ -81,11 +81,11 @@ def conversion_problem(path: Path, node_id: int) -> str | None:
 
 
 def listen(reactor: Any, endpoint: str, factory: Factory) -> IListeningPort:
-    """Listen at ``endpoint``.  Raises ValueError."""
+    """Listen on ``endpoint``.  Raises ValueError on failure."""
     results: list[IListeningPort | Failure] = []
     try:
         listener(reactor, endpoint).endpoint.listen(factory).addBoth(results.append)
-    except LookupError:  # raised by Twisted
+    except LookupError:  # Twisted raises this for a missing systemd socket.
         raise ValueError(
             f"systemd passed no socket for {endpoint}; start the socket unit"
         ) from None
@@ -102,12 +102,12 @@ def listen(reactor: Any, endpoint: str, factory: Factory) -> IListeningPort:
 def problems(
     settings: Settings, reactor: Any, warn: Callable[[str], object] = lambda text: None
 ) -> list[str]:
-    """Return the reasons, one line each, why a node with these settings would not work.
+    """Return a one-line message for each reason why a node with these settings wouldn't work.
 
-    ``warn`` gets what may be a problem, depending on the clients.
+    ``warn`` is called for issues that may or may not be problems, depending on the clients.
 
-    A running node with the same settings is not a problem.  Root checks everything as the owner of
-    the data directory, because the node runs as this user.
+    It isn't a problem if a node with the same settings is already running.  When run as root, the
+    checks run as the data directory's owner, because that is the user the node runs as.
     """
     path = Path(settings.data_dir).absolute()
     existing = _existing(path)
@@ -123,9 +123,9 @@ def problems(
 
 
 def backup_problem(settings: Settings) -> str | None:
-    """Return the reason why backups would fail, None if they work.  The node starts in any case.
+    """Return why backups would fail, or None.  A failure here doesn't prevent startup.
 
-    Begins a backup under a name that no node uses, and discards it.
+    The check starts a backup under a name that no node uses, then discards it.
     """
     if settings.backup_dir is None:
         return None
@@ -142,7 +142,7 @@ def backup_problem(settings: Settings) -> str | None:
 
 
 def _existing(path: Path) -> Path:
-    """Return ``path``, or the nearest of its parents that exists."""
+    """Return ``path`` if it exists, or else its nearest existing ancestor."""
     return next(each for each in (path, *path.parents) if os.path.exists(each))
 
 
@@ -154,10 +154,10 @@ class _Checks:
     problems: list[str] = field(factory=list, init=False)
     _machine: Machine = field(factory=Machine, init=False)
     _running: Process | None = field(default=None, init=False)
-    """The running node with these settings."""
+    """The process of a node that is already running with these settings, if any."""
 
     def attempt(self, step: Callable[[], object]) -> None:
-        """Do one step of the start, and record an error."""
+        """Run one startup step, and add any error to ``problems``."""
         try:
             step()
         except (DirectoryError, ValueError) as problem:
@@ -169,12 +169,13 @@ class _Checks:
 
     def certificates(self) -> None:
         security = secure(self.settings, self.reactor)
-        with suppress(ValueError):  # an address that cannot be advertised is reported once
+        # An address that can't be advertised is reported by a separate check.
+        with suppress(ValueError):
             for objection in objections(self.settings, security):
                 (self.problems.append if objection.is_certain else self.warn)(objection.text)
 
     def open_data(self, path: Path, existing: Path) -> None:
-        """Open the data directory, or create a temporary one in the same place."""
+        """Check that the data directory opens, or that a temporary one can be created there."""
         holder = self._machine.lock_holder(path / LOCK)
         if holder is not None and self._listens(holder, self.settings.endpoint):
             self._running = holder
@@ -196,10 +197,11 @@ class _Checks:
                 ) from None
 
     def listen(self) -> None:
-        """Listen at all addresses at the same time."""
+        """Check that all endpoints can be bound at the same time."""
         ports: list[IListeningPort] = []
         for endpoint in self.settings.endpoints:
-            if endpoint.startswith("systemd:"):  # only the node has the socket
+            # Systemd passes this socket only to the service itself.
+            if endpoint.startswith("systemd:"):
                 continue
             if self._running is None or not self._listens(self._running, endpoint):
                 self.attempt(partial(self._listen, endpoint, ports))
@@ -210,7 +212,7 @@ class _Checks:
         ports.append(listen(self.reactor, endpoint, Factory()))
 
     def _listens(self, process: Process, endpoint: str) -> bool:
-        """Tell whether ``process`` listens at ``endpoint``, as far as this user can see."""
+        """Return whether ``process`` listens on ``endpoint``, as far as this user can see."""
         address = listening(endpoint)
         if address is None:
             return True

@@ -1,4 +1,4 @@
-"""Notifications for the service manager, see sd_notify(3)."""
+"""Status notifications for systemd.  See sd_notify(3)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, succeed
 
 
 class SystemdNotifier(TimerService):
-    """Tells the service manager that the node is ready, alive, or stopping."""
+    """Notifies systemd when the node is ready or stopping, and sends watchdog keep-alives."""
 
     def __init__(self, clock: Any, status: str, environ: Mapping[str, str] = os.environ) -> None:
         """``status`` is shown by ``systemctl status``."""
@@ -24,7 +24,7 @@ class SystemdNotifier(TimerService):
         self.clock = clock
 
     def startService(self) -> None:
-        """Report that the node is ready, and from now on that it is alive."""
+        """Report that the node is ready, and start sending watchdog keep-alives."""
         self._notify(f"READY=1\nSTATUS={self._status}")
         if self.period is not None:
             super().startService()
@@ -34,9 +34,9 @@ class SystemdNotifier(TimerService):
         return succeed(None) if self.period is None else super().stopService()
 
     def _period(self) -> float | None:
-        """Return half of the manager's time-out in seconds, None without one.
+        """Return the keep-alive interval in seconds, or None if systemd's watchdog is disabled.
 
-        See sd_watchdog_enabled(3).
+        The interval is half of the watchdog timeout.  See sd_watchdog_enabled(3).
         """
         microseconds = self._environ.get("WATCHDOG_USEC", "")
         process = self._environ.get("WATCHDOG_PID", str(os.getpid()))
@@ -50,6 +50,6 @@ class SystemdNotifier(TimerService):
             return
         address = "\0" + path[1:] if path.startswith("@") else path
         with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
-            channel.setblocking(False)  # the reactor must not wait for the manager
+            channel.setblocking(False)  # Never block the reactor on systemd.
             channel.connect(address)
             channel.send(state.encode())

@@ -1,7 +1,7 @@
-"""A thread that ends the process if the reactor hangs.
+"""A thread that exits the process if the reactor hangs.
 
-Otherwise, the kernel would continue to accept connections, and clients would wait for answers
-forever.  Possible causes are a full pipe for the log, and a disk that hangs during a read.
+Without it, the kernel would keep accepting connections and clients would wait forever for a
+response.  The reactor can hang if the log pipe is full, or if a disk read never returns.
 """
 
 from __future__ import annotations
@@ -22,14 +22,15 @@ from twisted.internet.defer import Deferred
 HANG_SECONDS = 30
 BEAT_SECONDS = 1.0
 FRAMES = 6
-"""Innermost calls in the error message."""
+"""The number of innermost stack frames to include in the error message."""
 
 
 class Watchdog(TimerService):
-    """Checks whether the reactor has run since the last check.
+    """Calls ``on_hang`` if the reactor makes no progress for ``checks`` consecutive checks.
 
-    It counts checks instead of time, because a process that was suspended does not hang.  Neither
-    does one that applies a long entry, as logs of earlier releases have them.
+    It counts checks rather than elapsed time, so that a suspended process isn't mistaken for a hung
+    one.  Applying a very large log entry, which earlier releases could write, blocks the reactor
+    but counts as progress.
     """
 
     def __init__(
@@ -39,9 +40,10 @@ class Watchdog(TimerService):
         checks: int = HANG_SECONDS,
         progress: Callable[[], int] = lambda: 0,
     ) -> None:
-        """``on_hang`` is called in the thread, with a message, and must end the process.
+        """Both callbacks are called from the watchdog thread.
 
-        ``progress`` is called there, too, and returns a number that grows with useful work.
+        ``on_hang`` receives a message and must exit the process.  ``progress`` returns a counter
+        that increases while useful work is being done.
         """
         super().__init__(BEAT_SECONDS, self._beat)
         self.clock = clock
@@ -54,7 +56,7 @@ class Watchdog(TimerService):
         self._stopped = threading.Event()
 
     def startService(self) -> None:
-        """Start the thread.  To be called in the reactor's thread."""
+        """Start the watchdog thread.  Must be called from the reactor thread."""
         self._reactor_thread = threading.get_ident()
         super().startService()
         threading.Thread(target=self._run, name="uring-watchdog", daemon=True).start()
@@ -71,7 +73,7 @@ class Watchdog(TimerService):
             self.check()
 
     def check(self) -> None:
-        """Count the checks since the reactor has last run."""
+        """Count consecutive checks without progress, and report a hang at the limit."""
         done = self._progress()
         self._missed = 0 if self._has_run or done != self._done else self._missed + 1
         self._has_run = False
@@ -82,7 +84,7 @@ class Watchdog(TimerService):
 
 
 def _innermost_calls(frame: Any) -> str:
-    """Return the innermost calls in one line, such as ``state.py:88 get < keys.py:74 put``."""
+    """Format the innermost frames as one line, such as ``state.py:88 get < keys.py:74 put``."""
     frames = [] if frame is None else traceback.extract_stack(frame)[-FRAMES:]
     return " < ".join(
         f"{Path(each.filename).name}:{each.lineno} {each.name}" for each in reversed(frames)
@@ -90,10 +92,10 @@ def _innermost_calls(frame: Any) -> str:
 
 
 def exit_after(seconds: float, code: int) -> None:
-    """End the process in ``seconds``, even if the reactor or another thread hangs."""
+    """Exit the process after ``seconds``, even if the reactor or another thread hangs."""
     timer = threading.Timer(seconds, os._exit, [code])
     timer.daemon = True
     try:
         timer.start()
-    except RuntimeError:  # there is not enough memory for a thread
+    except RuntimeError:  # There isn't enough memory to start a thread.
         signal.alarm(math.ceil(seconds))
