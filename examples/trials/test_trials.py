@@ -80,9 +80,6 @@ def test_tenants_get_their_own_invitations(web: TestClient, uring_node: UringNod
     addresses = [f"guest{number}@example.org" for number in range(5)]
     web.post("/tenants/acme/invitations", json={"addresses": addresses})
     web.post("/tenants/zeta/invitations", json={"addresses": ["ada@example.org"]})
-    # On SQLite, a running job can delay a request's relay, which ``advance`` does not wait for.
-    wait_until(lambda: len(web.get("/tenants/acme").json()["messages"]) >= 5)
-    wait_until(lambda: web.get("/tenants/zeta").json()["messages"])
     uring_node.advance(seconds=1)
     assert len(web.get("/tenants/acme").json()["messages"]) == 5
     assert web.get("/tenants/zeta").json()["messages"] == ["You have invited ada@example.org"]

@@ -32,6 +32,8 @@ def advance(node: TestNode, seconds: float, timeout: float) -> None:
         quiet_rounds = 0
         while quiet_rounds < QUIET_ROUNDS:
             busy = [each._title for each in workers() if not run(is_done(each, client._core))]
+            if any(each.is_relaying_to(node) for each in list(time_travel.outboxes)):
+                busy.append("changes in the outbox")
             quiet_rounds = 0 if busy else quiet_rounds + 1
             if busy and monotonic() > deadline:
                 raise TimeoutError(f"after {timeout:g} s, these are still due: {', '.join(busy)}")

@@ -19,8 +19,10 @@ from uring.client.sync import Client
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
 from uring.integrations.sql import outbox, outbox_fences, outbox_relay
+from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_fences import Fence, Receipt, fence_key
 from uring.integrations.sql.outbox_table import OutboxTable, timer_digest
+from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sqlalchemy import Database
 
 UNLESS_WAITING = {"after": 60, "replace": "unless_waiting"}
@@ -38,6 +40,14 @@ def neighbours(name, number):
 
 @slow
 class SqliteTests(OutboxTestCase):
+    def test_advance_waits_for_a_change_that_a_busy_database_left_in_the_outbox(self):
+        runs = []
+        self.plain.start(lambda run: runs.append(run.timer))
+        with mock.patch.object(Outbox, "_relay_quickly", side_effect=RowBusy):
+            self.commit(self.timers.set, "late", after=60)
+        self.node.advance(minutes=2)
+        self.assertEqual(runs, ["late"])
+
     def timer_id(self, name):
         return Record.decode(self.client.get(f"timers/reminders/timer/{name}")).id
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, NamedTuple, Protocol
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 from uring.client.context_managers import InLoop
 from uring.client.key_calls import KeyCalls
@@ -41,6 +41,12 @@ class Worker(Protocol):
     def _wake(self) -> None: ...
 
 
+class Outbox(Protocol):
+    def is_relaying_to(self, node: TestNode) -> bool: ...
+
+
+outboxes: WeakSet[Outbox] = WeakSet()
+"""The background relays to which a test's commits have left changes."""
 workers: WeakKeyDictionary[Worker, InLoop] = WeakKeyDictionary()
 """Maps each running worker to a thread-safe function that schedules a call in its event loop."""
 inline_workers: list[Callable[[], AbstractContextManager[Callable[[float], object]]]] = []

@@ -91,6 +91,8 @@ class Outbox:
         except Exception:
             backend.log.exception("cannot relay changes after a commit; they remain in the outbox")
         if sweeper is not None:
+            if endpoint_override.is_active() and not sweeper.unreachable:
+                sweeper.hold_test_clock(list(sets))
             backend.wait(sweeper.start())
 
     def _relay_quickly(self, sweeper: Sweeper, sets: Mapping[str, str]) -> bool:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from uring.client.errors import is_transient
+from uring.client.jobs import time_travel
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend
@@ -51,6 +52,7 @@ class Sweeper:
         self.known_fences = KnownFences()
         """For the relays after commits."""
         self._commit_times: deque[tuple[Collection[str], int]] = deque()
+        self._awaited_by_test: deque[Collection[str]] = deque()
         self._backend = backend
         self._runtime = backend.context.runtime
         self._state = backend.context.state
@@ -84,6 +86,15 @@ class Sweeper:
     def note_commit(self, digests: Collection[str], time: int) -> None:
         """Have the next sweep store the commit time of a batch of rows."""
         self._commit_times.append((digests, time))
+
+    def hold_test_clock(self, digests: Collection[str]) -> None:
+        """Make a test's ``advance()`` wait until these rows have left the outbox."""
+        self._awaited_by_test.append(digests)
+        time_travel.outboxes.add(self)
+
+    def is_relaying_to(self, node: time_travel.TestNode) -> bool:
+        is_relaying = bool(self._awaited_by_test) and not self._is_stopped
+        return is_relaying and node.serves(self._backend.context)
 
     async def stop(self) -> None:
         self._is_stopped = True
@@ -125,7 +136,8 @@ class Sweeper:
                 try:
                     if self._sweep():
                         continue
-                    if not self._is_permanent and self._has_caught_up(began):
+                    is_needed = self._is_permanent or self._awaited_by_test
+                    if not is_needed and self._has_caught_up(began):
                         return
                 except Exception as error:
                     self._problems.sweep_failed(error)
@@ -141,6 +153,8 @@ class Sweeper:
     def _sweep(self) -> bool:
         """Relay one batch, and return whether that has removed any row."""
         self._store_commit_times()
+        while self._awaited_by_test and not self._table.read(self._awaited_by_test[0]):
+            self._awaited_by_test.popleft()
         if self.unreachable is not None:
             self._probe(keys_of(self.unreachable))
         if not self._can_write():
