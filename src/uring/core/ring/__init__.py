@@ -1,7 +1,7 @@
-"""Rings: work is divided into vnodes, and each vnode belongs to one node (docs/reference/ring.md).
+"""Rings divide work into vnodes, and assign each vnode to one node (docs/reference/ring.md).
 
-Start with ``model.py``, which lists the keys of a ring and reads them.  ``plans.py`` computes the
-assignment after a change of the nodes, and ``handoffs.py`` moves a vnode from one worker to
-another.  Both are pure functions that return a transaction.  ``rings.py`` reads a ring, calls them,
-and commits the result.  ``events.py`` and ``views.py`` produce the JSON for clients.
+Start with ``model.py``, which describes and loads a ring's keys.  ``plans.py`` computes a new
+assignment when the nodes change, and ``handoffs.py`` moves a vnode from one worker to another.
+Both consist of pure functions that return transactions.  ``rings.py`` reads a ring, calls those
+functions, and commits the result.  ``events.py`` and ``views.py`` produce the JSON for clients.
 """

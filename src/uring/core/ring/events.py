@@ -1,4 +1,4 @@
-"""Events of a ring, computed from the changes of its keys."""
+"""Derives the ring events that clients receive from changes to the ring's keys."""
 
 from __future__ import annotations
 
@@ -24,7 +24,9 @@ from uring.core.ring.plans import PLAN, moved_ranges
 
 
 def events(changes: Sequence[Change]) -> Iterator[dict[str, Any]]:
-    """Yield the events of a ring; ``changes`` are all changes of its keys at one revision."""
+    """Yield the events for one revision.  ``changes`` must be all of its changes to the ring's
+    keys.
+    """
     kinds: dict[str, dict[str, Change]] = {}
     for change in changes:
         _, _, kind, *rest = change.name.decode().split("/", 3)
@@ -33,7 +35,8 @@ def events(changes: Sequence[Change]) -> Iterator[dict[str, Any]]:
         yield from _definition_changed(kinds["definition"][""], kinds.get("target", {}))
     for name, change in kinds.get("worker", {}).items():
         if change.kv is None:
-            yield {"NodeGone": {"node": name, "vnodes": []}}  # the first release had this list
+            # "vnodes" is always empty.  It is kept for clients of the first release.
+            yield {"NodeGone": {"node": name, "vnodes": []}}
         else:
             yield {"NodeJoined": {"node": name, "address": decode_worker(change.kv.value).address}}
     for vnode, change in kinds.get("moved", {}).items():
@@ -87,7 +90,7 @@ def _weights(definition: Definition) -> list[tuple[int, str]]:
 
 
 def _chunks(changes: dict[str, Change], size: int) -> Iterator[tuple[int, Owners, Owners]]:
-    """Yield the first vnode of each changed chunk, and the slots before and after."""
+    """Yield (first vnode, old slots, new slots) for each changed chunk."""
     for number, change in sorted(changes.items()):
         new = decode_owners(change.kv.value) if change.kv else unowned(0)
         old = decode_owners(change.previous.value) if change.previous else unowned(len(new))
@@ -95,7 +98,7 @@ def _chunks(changes: dict[str, Change], size: int) -> Iterator[tuple[int, Owners
 
 
 def _vnodes(after: Definition, chunks: dict[str, Change]) -> list[dict[str, Any]] | None:
-    """Return all nodes with their vnodes, None if the ring is too large for an event."""
+    """Return each node with its vnodes, or None if the ring is too large to include in an event."""
     if after.size > CHUNK_VNODES:
         return None
     ring = Ring("", 0, 0, after)
@@ -105,7 +108,7 @@ def _vnodes(after: Definition, chunks: dict[str, Change]) -> list[dict[str, Any]
 
 
 def _reowned(kinds: dict[str, dict[str, Change]]) -> list[int]:
-    """Return the vnodes whose owner was changed by storing all owners."""
+    """Return the vnodes that got a new owner when the ``owner`` chunks were rewritten."""
     found = []
     definition = kinds["definition"][""].kv if "definition" in kinds else None
     size = _definition(definition.value if definition else None).size

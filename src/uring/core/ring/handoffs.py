@@ -1,7 +1,8 @@
-"""Hand-offs: a worker gives a vnode, with its data, to the node that it is assigned to.
+"""Handoffs, in which a worker passes a vnode and its data to the vnode's newly assigned node.
 
-The worker sends the data first.  Then one small transaction names the new owner.  It has no effect
-if the vnode was assigned to another node in the meantime, or if one of both processes has ended.
+The worker first sends the data, and then records the new owner in a small transaction.  That
+transaction fails if the vnode has been reassigned in the meantime, or if either worker's process
+has lost its lease.
 """
 
 from __future__ import annotations
@@ -13,15 +14,17 @@ from uring.core.ring.plans import NewNode, RingChange
 from uring.errors import Conflict, NotFound
 
 MOVED_MAX = 1000
-"""Keys of single vnodes, after which all owners are stored again."""
+"""The number of ``moved/VNODE`` keys above which they are merged into the ``owner`` chunks."""
 ABANDON = "abandon "
-"""The label of a change that takes the vnodes from a node that is gone, before its name."""
+"""The label prefix for transactions that abandon a dead node's handoffs.  The node's name
+follows."""
 
 
 def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn:
-    """Return the transaction that adds the process of a node, and with ``add`` the node if missing.
+    """Return the transaction that registers a worker process for a node.
 
-    A node that was taken over is always added.  No other process of the node may be running.
+    If the ring lacks the node, the node is added if ``add`` is true or if it was removed by a
+    takeover.  The caller must ensure that no other process is registered for the node.
     """
     plans.check_exists(ring)
     present = ring.nodes.get(plans.check_name(node.name))
@@ -29,7 +32,8 @@ def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn
     if present is not None and present.is_worker:
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), (put,))
     if present is None and not add and node.name not in ring.definition.taken_over:
-        # A plan that adds the node must be computed again, because the node has a process now.
+        # Rewrite the definition to invalidate concurrent plans.  A plan that adds this node must be
+        # recomputed, because the node has gained a process and must be added as a worker.
         puts = (ring.put_definition(ring.definition), put)
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), puts)
     change = RingChange(add=(node,)) if present is None else RingChange(workers=(node.name,))
@@ -38,10 +42,10 @@ def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn
 
 
 def finish(ring: Ring, vnode: int, lease: int, joined: int) -> Txn | None:
-    """Return the transaction that makes the assigned node the owner, None if it is already.
+    """Return the transaction that completes a handoff, or None if there is nothing to hand off.
 
-    ``lease`` is that of the present owner; ``joined`` is the create revision of the process that
-    has received the data.
+    ``lease`` is the current owner's lease.  ``joined`` identifies the process that received the
+    data, by the create revision of its worker key.
     """
     check_vnode(ring, vnode)
     name = next((name for name, worker in ring.workers.items() if worker.lease == lease), None)
@@ -50,7 +54,7 @@ def finish(ring: Ring, vnode: int, lease: int, joined: int) -> Txn | None:
     slot = ring.targets[vnode]
     source = ring.names.get(ring.owners[vnode])
     target = ring.names.get(slot)
-    if target is None or source == target:  # all nodes may have been removed
+    if target is None or source == target:  # There is no target if all nodes were removed.
         return None
     if source != name:
         raise Conflict(f"{name!r} does not own vnode {vnode}, but {source!r} does")
@@ -63,9 +67,9 @@ def finish(ring: Ring, vnode: int, lease: int, joined: int) -> Txn | None:
 
 
 def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
-    """Return the transaction that takes the vnodes that ``name`` should hand off, and their number.
+    """Return a transaction that completes a dead node's handoffs without transferring data.
 
-    The process of the node must have ended.
+    Also return the number of vnodes affected.  Raise Conflict if the node's process is still alive.
     """
     plans.check_exists(ring)
     slots = [slot for slot, each in ring.names.items() if each == plans.check_name(name)]
@@ -77,7 +81,8 @@ def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
     owners = ring.owners[:]
     for vnode in given:
         owners[vnode] = ring.targets[vnode]
-    # A plan that was computed before must not be stored: it may remove a node that gets vnodes now.
+    # Rewrite the definition to invalidate concurrent plans.  Such a plan might remove a node
+    # without knowing that the node receives vnodes here.
     txn = plans.store_owners(ring, owners, (ring.put_definition(ring.definition),))
     txn = Txn((*txn.compares, ring.is_worker(name)), txn.then, label=ABANDON + name)
     return txn, len(given)

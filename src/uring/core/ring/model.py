@@ -1,16 +1,17 @@
-"""A ring, and the keys in which it is stored.
+"""The in-memory model of a ring, and the keys that store it.
 
-All keys of the ring R begin with ``ring/R/``, in the key space of uring itself:
+The keys of ring R are in the system key space, under the prefix ``ring/R/``:
 
-- ``definition``: the size, the strategy, and the nodes
-- ``target/CHUNK``: the assigned node of each of up to 65,536 vnodes
-- ``owner/CHUNK``: the present owner of each of these vnodes
-- ``moved/VNODE``: the owner of a vnode since ``owner`` was written; one small key for each hand-off
-- ``worker/NODE``: the process of a node, attached to its lease
+- ``definition``: the size, the strategy, and the nodes.
+- ``target/CHUNK``: the assigned node of each vnode, in chunks of 65,536 vnodes.
+- ``owner/CHUNK``: the current owner of each vnode, in the same chunks.
+- ``moved/VNODE``: overrides ``owner`` for one vnode, so that a handoff writes only a small key.
+- ``worker/NODE``: the node's running process.  The key is attached to the process's lease.
 
-A vnode is handed off while its owner is not the assigned node.  Only workers hand off vnodes.  The
-last three kinds of keys exist only in rings that have workers; in all others, the assigned node is
-the owner.
+A *worker* is a node that keeps owning a reassigned vnode until it has handed off the vnode's data.
+A handoff is pending whenever a vnode's owner differs from its assigned node (its *target*).  The
+last three kinds of key exist only in rings that have workers.  In other rings, the assigned node is
+always the owner.
 """
 
 from __future__ import annotations
@@ -34,26 +35,27 @@ from uring.core.placement.shares import Owners, unowned
 
 SIZE_MAX = 1 << 20
 STORED_SIZE_MAX = 1 << 24
-"""A ring that was converted from format 1 can be larger than a new one."""
+"""The largest stored ring, in vnodes.  A ring converted from format 1 can exceed SIZE_MAX."""
 NODES_MAX = 1024
 CHUNK_VNODES = 1 << 16
 CHUNKS_MAX = 32
-"""A converted ring may have larger chunks, so that one transaction can store all of them."""
+"""The maximum number of chunks.  An oversized converted ring uses larger chunks instead of more
+chunks, so that one transaction can store them all."""
 FORMAT = 1
 
 
 class Node(Struct, frozen=True, array_like=True):
     name: str
     slot: int
-    """The number that stands for the node in lists of owners."""
+    """The small integer that identifies this node in arrays of owners."""
     weight: int = 1
     zone: str = ""
     is_worker: bool = False
-    """Whether the node hands off its vnodes, also while its process is not running."""
+    """Whether the node hands off its vnodes.  This stays true while its process is down."""
 
 
 class Definition(Struct, frozen=True, array_like=True):
-    """The value of the key ``definition``."""
+    """A ring's settings and nodes, as stored in its ``definition`` key."""
 
     format: int
     size: int
@@ -62,15 +64,15 @@ class Definition(Struct, frozen=True, array_like=True):
     nodes: tuple[Node, ...] = ()
     """The nodes in the order in which they were added."""
     leaving: tuple[Node, ...] = ()
-    """Removed workers that may still own vnodes."""
+    """Workers that have been removed, but may still have vnodes to hand off."""
     hold: bool = True
-    """Whether the vnodes of a worker that has ended wait for it, because it has their data."""
+    """Whether a dead worker keeps its vnodes until it returns, because it has their data."""
     taken_over: tuple[str, ...] = ()
-    """The newest nodes that were removed because their lease had ended, not by an operator."""
+    """The names of nodes that were recently removed by a takeover, rather than by an operator."""
 
 
 class RingWorker(Struct, frozen=True, array_like=True):
-    """The value of a key ``worker/NODE``."""
+    """A worker's running process, as stored in its ``worker/NODE`` key."""
 
     lease: int
     instance: str
@@ -85,27 +87,27 @@ _IS_LITTLE = sys.byteorder == "little"
 
 @define(eq=False)
 class Ring:
-    """A ring as it was read at one revision."""
+    """A snapshot of a ring at one revision."""
 
     name: str
     read_at: int
-    """The revision of the keyspace."""
+    """The keyspace revision at which the ring was read."""
     revision: int = 0
-    """The revision of the last change of the assignment; 0 if the ring does not exist."""
+    """The mod revision of the ``definition`` key, or 0 if the ring does not exist."""
     definition: Definition = field(factory=lambda: Definition(FORMAT, 0, "", 1))
     targets: Owners = field(factory=lambda: unowned(0))
     workers: dict[str, RingWorker] = field(factory=dict)
-    """The workers that renew their leases."""
+    """The live worker processes, by node name."""
     worker_revisions: dict[str, int] = field(factory=dict)
     moved: dict[int, int] = field(factory=dict)
     folded: Owners = field(factory=lambda: unowned(0))
-    """The owners without ``moved``; empty if the ring has no workers."""
+    """The owners from the ``owner`` chunks, before ``moved`` is applied.  Empty without workers."""
     folded_at: int = 0
     """The revision of the newest ``owner`` key."""
 
     @cached_property
     def owners(self) -> Owners:
-        """The slot that owns each vnode."""
+        """The slot of each vnode's current owner."""
         if not self.folded:
             return self.targets
         owners = self.folded[:]
@@ -115,7 +117,7 @@ class Ring:
 
     @cached_property
     def names(self) -> dict[int, str]:
-        """The name of the node with each slot, also of nodes that are leaving."""
+        """Maps each slot to its node's name, including nodes that are leaving."""
         return {node.slot: node.name for node in (*self.definition.leaving, *self.definition.nodes)}
 
     @cached_property
@@ -124,19 +126,19 @@ class Ring:
 
     @property
     def ended(self) -> frozenset[str]:
-        """The workers without a process."""
+        """The names of the workers that have no live process."""
         members = (*self.definition.leaving, *self.definition.nodes)
         return frozenset(
             node.name for node in members if node.is_worker and node.name not in self.workers
         )
 
     def count_unserved(self) -> int:
-        """Return the number of vnodes whose owner has no process."""
+        """Return the number of vnodes whose owner has no live process."""
         owned = count_vnodes(self.owners)
         return sum(owned[slot] for slot, name in self.names.items() if name in self.ended)
 
     def pending(self) -> Iterator[int]:
-        """Return the vnodes whose owner is not the assigned node, in ascending order."""
+        """Return the vnodes that are waiting for a handoff, in ascending order."""
         return iter(()) if self.owners is self.targets else different(self.owners, self.targets)
 
     # -- keys --------------------------------------------------------------------------------------
@@ -146,16 +148,18 @@ class Ring:
         return SYSTEM + "/".join(("ring", self.name, *parts)).encode()
 
     def is_unchanged(self) -> Compare:
-        """Return the condition that nothing was assigned since the ring was read."""
+        """Return a comparison that holds if the definition and assignment are still as they were
+        read.
+        """
         return Compare(self.key("definition"), "mod", "=", self.revision)
 
     def is_worker(self, name: str) -> Compare:
-        """Return the condition that the process of a node is the one that was read, or missing."""
+        """Return a comparison that holds if the node's process is unchanged, or is still absent."""
         revision = self.worker_revisions.get(name, 0)
         return Compare(self.key("worker", name), "create", "=", revision)
 
     def are_owners_unchanged(self) -> tuple[Compare, ...]:
-        """Return the condition that no vnode has another owner since the ring was read."""
+        """Return comparisons that hold if no vnode has changed owner since the ring was read."""
         newest = self.read_at + 1
         prefixes = (self.key("owner", ""), self.key("moved", ""))
         return tuple(Compare(each, "mod", "<", newest, after(each)) for each in prefixes)
@@ -165,7 +169,7 @@ class Ring:
         return Put(self.key("definition"), _ENCODE(definition))
 
     def put_worker(self, name: str, worker: RingWorker) -> Put:
-        """Return the operation that stores the process of a node."""
+        """Return the operation that registers a node's process under the process's lease."""
         return Put(self.key("worker", name), _ENCODE(worker), worker.lease)
 
     def put_owners(self, kind: str, owners: Owners, before: Owners) -> tuple[Put, ...]:
@@ -174,7 +178,8 @@ class Ring:
         length = chunk_vnodes(len(owners))
         for chunk, first in enumerate(range(0, len(owners), length)):
             part = owners[first : first + length]
-            # The only chunk of a small ring is always stored, so that events can show the ring.
+            # Always store a small ring's only chunk, so that the event can include the whole
+            # assignment.
             if len(owners) <= length or part != before[first : first + length]:
                 found.append(Put(self.key(kind, f"{chunk:02x}"), encode_owners(part)))
         return tuple(found)
@@ -186,13 +191,13 @@ def chunk_vnodes(size: int) -> int:
 
 
 def ring_range(name: str) -> Range:
-    """Return the query of all keys of a ring."""
+    """Return the query that reads all of a ring's keys."""
     prefix = SYSTEM + f"ring/{name}/".encode()
     return Range(prefix, after(prefix))
 
 
 def load(name: str, read_at: int, items: Iterable[KeyValue]) -> Ring:
-    """Return the ring that consists of ``items``."""
+    """Build a Ring from its stored keys."""
     ring = Ring(name, read_at)
     start = len(ring.key(""))
     chunks: dict[str, Owners] = {"target": unowned(0), "owner": unowned(0)}
@@ -216,7 +221,7 @@ def load(name: str, read_at: int, items: Iterable[KeyValue]) -> Ring:
 
 
 def decode_definition(value: bytes) -> Definition:
-    """Return the definition in ``value``.  Raises :exc:`ValueError` if it cannot be used."""
+    """Decode a ring's definition.  Raise :exc:`ValueError` if it is damaged or too new."""
     found = _DEFINITION.decode(value)
     if found.format > FORMAT:
         raise ValueError("the ring was changed by a newer version of uring; update this node")
@@ -226,13 +231,13 @@ def decode_definition(value: bytes) -> Definition:
 
 
 def worker_name(item: KeyValue) -> str | None:
-    """Return the name of the node whose process this key stands for, None for other keys."""
+    """Return the node's name if ``item`` is a ``worker/NODE`` key, or else None."""
     parts = item.name.decode(errors="replace").split("/", 3)
     return parts[3] if parts[0] == "sring" and len(parts) == 4 and parts[2] == "worker" else None
 
 
 def encode_owners(owners: Owners) -> bytes:
-    """Return the value of one chunk: two bytes for each vnode, compressed."""
+    """Encode a chunk of owners as compressed big-endian 16-bit integers."""
     plain = owners[:]
     if _IS_LITTLE:
         plain.byteswap()
@@ -240,7 +245,9 @@ def encode_owners(owners: Owners) -> bytes:
 
 
 def decode_owners(value: bytes) -> Owners:
-    """Return the owners in one chunk.  A value that was copied in may be of any size."""
+    """Decode a chunk of owners.  The output is capped, because an imported value can be
+    any size.
+    """
     owners = array("H")
     bytes_max = STORED_SIZE_MAX // CHUNKS_MAX * owners.itemsize
     owners.frombytes(zlib.decompressobj().decompress(value, bytes_max))
@@ -250,17 +257,17 @@ def decode_owners(value: bytes) -> Owners:
 
 
 def encode_moved(slot: int, source: str, target: str) -> bytes:
-    """Return the value of a key ``moved/VNODE``: the new owner, and the names of both nodes."""
+    """Encode a ``moved/VNODE`` value: the new owner's slot, and the old and new owners' names."""
     return _ENCODE((slot, source, target))
 
 
 def decode_moved(value: bytes) -> tuple[int, str, str]:
-    """Return what :func:`encode_moved` was given."""
+    """Decode a ``moved/VNODE`` value into (slot, source, target)."""
     return msgspec.msgpack.decode(value, type=tuple[int, str, str])
 
 
 def different(first: Owners, second: Owners) -> Iterator[int]:
-    """Yield the vnodes that have another slot in the second list."""
+    """Yield the vnodes whose slots differ between the two arrays."""
     for start in range(0, len(first), 1024):
         a = first[start : start + 1024]
         b = second[start : start + 1024]
@@ -271,6 +278,7 @@ def different(first: Owners, second: Owners) -> Iterator[int]:
 def count_vnodes(owners: Owners) -> Counter[int]:
     """Return how many vnodes each slot has."""
     found: Counter[int] = Counter()
-    for first in range(0, len(owners), CHUNK_VNODES):  # other threads run in between
+    # Count in chunks, so that other threads can take the GIL in between.
+    for first in range(0, len(owners), CHUNK_VNODES):
         found.update(owners[first : first + CHUNK_VNODES])
     return found

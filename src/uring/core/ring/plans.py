@@ -1,7 +1,7 @@
-"""Plans: the assignment of vnodes after a change of the nodes.
+"""Computes plans.  A plan is the new assignment of vnodes after a change to a ring's nodes.
 
-A plan is computed from a ring that was read.  It is stored by a transaction that compares the
-ring's revision, so that a plan for an older ring has no effect.
+A plan is computed from a snapshot of the ring.  The transaction that stores the plan checks the
+ring's revision, so an outdated plan has no effect.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ REPLICAS_MAX = 16
 WEIGHT_MAX = 65_535
 NAME_BYTES_MAX = 255
 PLAN = "plan"
-"""The label of changes that were planned first."""
+"""The label of transactions that commit a plan that the client has previewed."""
 
 
 class NewNode(Struct, frozen=True):
@@ -46,30 +46,30 @@ class NewNode(Struct, frozen=True):
 
 
 class RingChange(Struct, frozen=True):
-    """A change of the nodes of a ring; a plan makes all of it at once."""
+    """A set of changes to a ring's nodes, which one plan applies together."""
 
     add: tuple[NewNode, ...] = ()
     remove: tuple[str, ...] = ()
     weights: dict[str, int] = {}
     zones: dict[str, str] = {}
     workers: tuple[str, ...] = ()
-    """Nodes that hand off their vnodes from now on."""
+    """The names of existing nodes that become workers, and so start handing off their vnodes."""
 
 
 @frozen
 class Plan:
-    """The nodes and the assignment after a change."""
+    """The nodes and the vnode assignment that would result from a change."""
 
     ring: Ring
     change: RingChange
     nodes: tuple[Node, ...]
     targets: Owners
     moves: tuple[tuple[int, int, int, int], ...]
-    """Ranges of vnodes that move: first vnode, last vnode + 1, slots from and to."""
+    """The ranges of vnodes that move, as (first vnode, last vnode + 1, old slot, new slot)."""
 
     @property
     def digest(self) -> str:
-        """A hash of the plan, by which it is recognised when it is computed again."""
+        """A hash of the plan, used to verify that the committed plan matches the preview."""
         found = hashlib.blake2b(repr(self.nodes).encode(), digest_size=8)
         found.update(self.targets)
         return found.hexdigest()
@@ -91,7 +91,7 @@ def create(ring: Ring, size: int, strategy: str, replicas: int, hold: bool = Tru
 
 
 def plan(ring: Ring, change: RingChange) -> Plan:
-    """Return the ring after ``change``.  Raises a UringError if the change is not possible."""
+    """Compute the plan for ``change``.  Raise a UringError if the change is invalid."""
     _check_values(change)
     _check_ring(ring, change)
     nodes = _nodes_after(ring, change)
@@ -133,9 +133,9 @@ def commit(found: Plan, label: str = "") -> Txn:
 
 
 def store_owners(ring: Ring, owners: Owners, others: tuple[Put, ...] = (), label: str = "") -> Txn:
-    """Return the transaction that stores all owners, and deletes the keys of single vnodes.
+    """Return a transaction that writes ``owners`` to the chunks, and deletes the ``moved`` keys.
 
-    It has no effect if a vnode got another owner since the ring was read.
+    The transaction fails if any vnode has changed owner since the ring was read.
     """
     moved = ring.key("moved", "")
     return Txn(
@@ -146,7 +146,10 @@ def store_owners(ring: Ring, owners: Owners, others: tuple[Put, ...] = (), label
 
 
 def _owners_after(found: Plan, workers: set[int]) -> Owners:
-    """Return who owns each vnode after a plan: a worker, until it has handed the vnode off."""
+    """Return each vnode's owner immediately after the plan is committed.
+
+    A worker keeps its vnodes until it hands them off.  All other vnodes move immediately.
+    """
     owners = found.ring.owners[:]
     targets = found.targets
     for vnode in different(owners, targets):
@@ -156,7 +159,7 @@ def _owners_after(found: Plan, workers: set[int]) -> Owners:
 
 
 def moved_ranges(before: Owners, after: Owners) -> tuple[tuple[int, int, int, int], ...]:
-    """Return ranges of vnodes that move: first vnode, last vnode + 1, slots from and to."""
+    """Return the ranges that move, as (first vnode, last vnode + 1, old slot, new slot)."""
     found: list[tuple[int, int, int, int]] = []
     for vnode in different(before, after):
         source = before[vnode]
@@ -169,9 +172,9 @@ def moved_ranges(before: Owners, after: Owners) -> tuple[tuple[int, int, int, in
 
 
 def contiguous(size: int, nodes: tuple[Node, ...]) -> Owners:
-    """Give each node one range of vnodes, as the original does.
+    """Give each node one contiguous range of vnodes.  This is the "continuous" strategy.
 
-    The first ``size mod n`` nodes have one vnode more than the others.
+    With ``n`` nodes, the first ``size % n`` nodes each get one extra vnode.
     """
     if not nodes:
         return unowned(size)
@@ -199,17 +202,20 @@ def _nodes_after(ring: Ring, change: RingChange) -> tuple[Node, ...]:
     returning = {node.name: node for node in ring.definition.leaving}
     free = (slot for slot in count() if slot not in ring.names)
     for new in change.add:
-        if new.name in returning:  # it may still own vnodes, which only a worker hands off
+        # A returning worker may still own vnodes, so it keeps its slot and stays a worker.
+        if new.name in returning:
             node = replace(returning[new.name], weight=new.weight, zone=new.zone)
         else:
-            is_worker = new.is_worker or new.name in ring.workers  # it was removed, but still runs
+            # The node is also a worker if its process is already running, for example after the
+            # node was removed.
+            is_worker = new.is_worker or new.name in ring.workers
             node = Node(new.name, next(free), new.weight, new.zone, is_worker)
         kept.append(node)
     return tuple(kept)
 
 
 def _leaving_after(ring: Ring, nodes: tuple[Node, ...]) -> tuple[Node, ...]:
-    """Return the removed workers that own vnodes, or get one before the plan is stored."""
+    """Return the removed workers that own vnodes, or could receive one before the plan commits."""
     staying = {node.slot for node in nodes}
     candidates = [
         node
@@ -221,7 +227,7 @@ def _leaving_after(ring: Ring, nodes: tuple[Node, ...]) -> tuple[Node, ...]:
 
 
 def check_name(name: str, what: str = "the name of a node") -> str:
-    """Return ``name``.  Raises BadRequest if a node cannot have it."""
+    """Return ``name`` if it is valid, or else raise BadRequest."""
     try:
         size = len(name.encode())
     except UnicodeEncodeError:
@@ -243,7 +249,7 @@ def _check_values(change: RingChange) -> None:
 
 
 def _check_ring(ring: Ring, change: RingChange) -> None:
-    """Raise an error if the ring does not allow ``change``."""
+    """Raise an error if ``change`` conflicts with itself or with the ring's current state."""
     check_exists(ring)
     added = {new.name for new in change.add}
     removed = set(change.remove)

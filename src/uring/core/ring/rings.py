@@ -1,4 +1,4 @@
-"""Reads and changes rings through the engine of a node."""
+"""Reads and updates rings through a storage engine."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ from uring.errors import Conflict, NotFound, Overloaded, UringError
 
 T = TypeVar("T")
 LARGE_BYTES, LARGE_VNODES = 1 << 14, 1 << 14
-"""Computations with rings of this size take several milliseconds, and run in a thread."""
+"""Rings of this many bytes or vnodes take several milliseconds to process, so a thread is used."""
 DEFAULT = "mring"
 """The name of the ring that is served at /mring."""
 
 
 @frozen
 class Rings:
-    """The rings of the cluster, as the client of ``engine`` may use them."""
+    """Operations on the cluster's rings, with the permissions of the client behind ``engine``."""
 
     engine: Engine
 
@@ -41,10 +41,10 @@ class Rings:
         return await compute(self.engine, lambda: work(ring), ring.definition.size >= LARGE_VNODES)
 
     async def change(self, work: Callable[[Ring], Txn | None], name: str = DEFAULT) -> None:
-        """Commit the transaction that ``work`` computes, or nothing if that is None.
+        """Read the ring, and commit the transaction that ``work`` returns, unless it returns None.
 
-        If the ring has changed in the meantime, it is computed again.  A node makes one change of a
-        ring at a time, because several would only conflict with each other.
+        If the ring changes before the commit, read it again and retry.  A lock serialises this
+        node's changes to each ring, because concurrent changes would only conflict with each other.
         """
         async with self.engine.locks.setdefault(f"ring/{name}", DeferredLock()):
             for _ in range(ATTEMPTS):
@@ -61,9 +61,9 @@ class Rings:
     async def create(
         self, size: int, strategy: str, replicas: int, hold: bool | None = None
     ) -> int:
-        """Create the ring unless it exists; return its size.
+        """Create the ring if it does not exist, and return its actual size.
 
-        If it has this size already, only ``hold`` is changed, unless that is None.
+        If the ring already exists with the requested size, update only ``hold``, if it is given.
         """
         found = size
 
@@ -82,7 +82,7 @@ class Rings:
         return found
 
     async def add(self, node: NewNode) -> None:
-        """Add a node, unless the ring has it."""
+        """Add a node.  Do nothing if the ring already has a node with that name."""
 
         def work(ring: Ring) -> Txn | None:
             plans.check_exists(ring)
@@ -96,7 +96,7 @@ class Rings:
         await self.change(lambda ring: plans.commit(plans.plan(ring, RingChange(remove=(name,)))))
 
     async def commit(self, revision: int, digest: str, change: RingChange) -> None:
-        """Carry out a plan exactly as it was shown."""
+        """Apply a previewed plan.  Raise Conflict if the result would differ from the preview."""
 
         def work(ring: Ring) -> Txn:
             if ring.revision != revision:
@@ -109,7 +109,9 @@ class Rings:
         await self.change(work)
 
     async def abandon(self, name: str, ring: str = DEFAULT) -> int:
-        """Move the vnodes of a node that cannot hand them off any more; return their number."""
+        """Complete a dead node's pending handoffs without its data, and return how many
+        there were.
+        """
         count = 0
 
         def work(found: Ring) -> Txn | None:
@@ -121,10 +123,12 @@ class Rings:
         return count
 
     async def take_over(self, ended: Set[str], name: str = DEFAULT) -> None:
-        """Give the vnodes of workers that have ended to others, which do not get their data."""
+        """Remove the dead workers in ``ended``, and reassign their vnodes without transferring
+        data.
+        """
         ring = await self.read(name)
         if not ring.nodes.keys() - ring.ended:
-            return  # there is no other node
+            return  # No live node is left to take over.
 
         def work(ring: Ring) -> Txn | None:
             found = tuple(sorted(ring.ended & ring.nodes.keys() & ended))
@@ -136,8 +140,9 @@ class Rings:
             return Txn((*txn.compares, *map(ring.is_worker, found)), txn.then)
 
         await self.change(work, name)
-        for each in sorted(ended):  # in the same order in each process
-            with suppress(Conflict, NotFound):  # it has joined again, or has no vnodes
+        for each in sorted(ended):  # Sorted, so that the order is deterministic.
+            # The worker may have rejoined, or may have no vnodes left.
+            with suppress(Conflict, NotFound):
                 await self.abandon(each, name)
 
     # -- workers -----------------------------------------------------------------------------------
@@ -145,10 +150,11 @@ class Rings:
     async def join(
         self, node: NewNode, instance: str, address: str, ttl_ms: int, add: bool = True
     ) -> Lease:
-        """Start to hand off the vnodes of a node; return the lease that its process must renew.
+        """Register a worker process for a node, and return the lease that the process must renew.
 
-        With ``add``, or if it was taken over, the node is added if the ring does not have it.
-        An earlier process with the same ``instance`` has ended, and its lease is revoked.
+        If the ring lacks the node, the node is added if ``add`` is true or if it was removed by a
+        takeover.  A registered process with the same ``instance`` is known to have exited, so its
+        lease is revoked.
         """
         (lease,) = await write(self.engine, Grant(ttl_ms))
         assert isinstance(lease, Lease)
@@ -171,11 +177,12 @@ class Rings:
         return lease
 
     async def finish(self, vnode: int, lease: int, joined: int) -> Ring:
-        """Make the assigned node the owner of a vnode; see :func:`handoffs.finish`."""
+        """Complete a vnode's handoff, and return the updated ring.  See :func:`handoffs.finish`."""
 
         await self.change(lambda ring: handoffs.finish(ring, vnode, lease, joined))
         ring = await self.read()
         if len(ring.moved) > handoffs.MOVED_MAX:
-            with suppress(UringError):  # the next hand-off tries again
+            # Merge the ``moved`` keys into the chunks.  If this fails, the next handoff retries.
+            with suppress(UringError):
                 await self.change(lambda ring: plans.store_owners(ring, ring.owners))
         return ring

@@ -1,4 +1,4 @@
-"""Moves the vnodes of workers that have ended to others, unless the ring is set to hold them."""
+"""Reassigns the vnodes of dead workers, unless the ring's ``hold`` setting is on."""
 
 from __future__ import annotations
 
@@ -16,22 +16,24 @@ from uring.core.ring.model import Ring, load
 from uring.core.ring.rings import DEFAULT, Rings
 
 CHECK_SECONDS = 1.0
-"""The interval of the checks, which is longer than the restart of a process."""
+"""The interval between checks.  It is long enough for a process to restart without a takeover."""
 
 
 @define(eq=False)
 class TakeOver:
-    """Checks the workers of a ring.  It runs on every node, but acts only on the leader."""
+    """Checks a ring for dead workers.  It runs on every node, but acts only on the leader."""
 
     _engine: Engine
     _is_leader: Callable[[], bool]
     _name: str = DEFAULT
     _log: Logger = field(factory=lambda: Logger(namespace="uring.ring"))
     _ended: frozenset[str] = field(default=frozenset(), init=False)
-    """The workers that were missing at the last check."""
+    """The names of the workers that had no live process at the previous check."""
 
     def check(self) -> Deferred[None]:
-        """Move the vnodes of workers that were also missing at the last check."""
+        """Reassign the vnodes of workers that were dead at both this check and the
+        previous check.
+        """
         return Deferred.fromCoroutine(self._check())
 
     async def _check(self) -> None:
@@ -46,13 +48,15 @@ class TakeOver:
                     ended = frozenset() if ring.definition.hold else ring.ended
                     if found := ended & self._ended:
                         await rings.take_over(found, self._name)
-            except Exception as error:  # also if a newer release, or a copy, has stored the keys
+            # Catch everything: keys that were imported, or written by a newer release, may fail to
+            # decode.
+            except Exception as error:
                 self._log.info("will retry taking over vnodes: {error}", error=error)
         self._ended = ended
         self._engine.measures.unserved_vnodes = unserved
 
     async def _read_nodes(self) -> Ring:
-        """Return the ring without the owners of its vnodes."""
+        """Read only the ring's definition and workers, which is cheaper than reading its vnodes."""
         ring = Ring(self._name, 0)
         definition = ring.key("definition")
         worker = ring.key("worker", "")

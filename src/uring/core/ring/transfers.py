@@ -1,9 +1,9 @@
-"""Hand-offs that a worker begins, and then finishes or cancels, as in the first release.
+"""The first release's handoff protocol: a worker begins a transfer, then finishes or cancels it.
 
-Present workers need only :mod:`uring.core.ring.handoffs`.  A transfer adds a key that is attached
-to the lease of the owner.  The hand-off can be finished only while this key exists, so a worker
-that has cancelled it can serve the vnode again.  The keys are outside of the ring's range, where
-nodes of the second release would not understand them.
+Current workers use only :mod:`uring.core.ring.handoffs`.  Beginning a transfer creates a key that
+is attached to the owner's lease.  The handoff can be finished only while that key exists, so a
+worker that has cancelled the transfer can safely serve the vnode again.  These keys are stored
+outside the ring's prefix, because nodes of the second release would fail to parse them there.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ LIMIT_MAX = 1024
 
 
 class Limits(Struct, frozen=True, array_like=True):
-    """How many transfers there may be at a time."""
+    """The maximum numbers of concurrent transfers."""
 
     per_node: int = 4
     in_all: int = 64
@@ -39,17 +39,17 @@ class Transfer(Struct, frozen=True, array_like=True):
     source: str
     target: str
     joined: int
-    """The create revision of the process that receives the data."""
+    """The create revision of the receiving process's worker key."""
 
 
 @define
 class Transfers:
-    """The transfers at one revision."""
+    """A snapshot of the transfers in progress, and their limits."""
 
     read_at: int
     limits: Limits = field(factory=Limits)
     by_vnode: dict[int, tuple[int, Transfer]] = field(factory=dict)
-    """The revision at which each transfer began, and its nodes."""
+    """Maps each vnode being transferred to (revision at which the transfer began, transfer)."""
 
     def check_room(self, new: Transfer) -> None:
         """Raise Overloaded if the limits do not allow another transfer."""
@@ -80,7 +80,7 @@ async def set_limits(rings: Rings, limits: Limits) -> None:
 
 
 async def begin(rings: Rings, vnode: int, lease: int) -> None:
-    """Begin to transfer a vnode, unless it has begun, or the vnode is assigned to its owner."""
+    """Begin transferring a vnode.  Do nothing if a transfer is in progress or is not needed."""
     for _ in range(ATTEMPTS):
         transfers = await read_transfers(rings)
         ring = await rings.read()
@@ -106,7 +106,7 @@ async def begin(rings: Rings, vnode: int, lease: int) -> None:
 
 
 async def finish(rings: Rings, vnode: int, lease: int, began: int) -> None:
-    """Make the node that has received the data the owner of a vnode."""
+    """Complete a transfer, making the node that received the data the vnode's owner."""
     transfer = await _under_way(rings, vnode, lease, began)
 
     def work(ring: Ring) -> Txn:
@@ -117,12 +117,13 @@ async def finish(rings: Rings, vnode: int, lease: int, began: int) -> None:
 
     await rings.change(work)
     if len((await rings.read()).moved) > handoffs.MOVED_MAX:
-        with suppress(UringError):  # the next hand-off tries again
+        # Merge the ``moved`` keys into the chunks.  If this fails, the next handoff retries.
+        with suppress(UringError):
             await rings.change(lambda ring: plans.store_owners(ring, ring.owners))
 
 
 async def cancel(rings: Rings, vnode: int, lease: int, began: int) -> None:
-    """End a transfer, so that a late request to finish it has no effect."""
+    """Cancel a transfer, so that a delayed request to finish it has no effect."""
     await _under_way(rings, vnode, lease, began)
     (result,) = await write(rings.engine, Txn((_began(vnode, began),), (DeleteRange(_key(vnode)),)))
     if not result.succeeded:
@@ -141,7 +142,9 @@ async def _under_way(rings: Rings, vnode: int, lease: int, began: int) -> Transf
 
 
 def _owner(ring: Ring, vnode: int, lease: int) -> str:
-    """Return the name of the worker with this lease.  Raises Conflict if it is not the owner."""
+    """Return the name of the vnode's owner.  Raise Conflict if the owner does not hold
+    ``lease``.
+    """
     handoffs.check_vnode(ring, vnode)
     owner = ring.names.get(ring.owners[vnode], "")
     if owner not in ring.workers or ring.workers[owner].lease != lease:

@@ -1,4 +1,4 @@
-"""A ring as JSON, for the API."""
+"""Builds the API's JSON representations of a ring."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def vnodes(ring: Ring) -> list[dict[str, Any]]:
 
 
 def nodes(ring: Ring, form: str, start: int = 0, count: int = NODES_MAX) -> Any:
-    """Return ``count`` nodes from place ``start`` on."""
+    """Return a page of up to ``count`` nodes, starting at index ``start``."""
     check_exists(ring)
     if form == "vnodes":
         return vnodes(ring)[start : start + count]
@@ -55,7 +55,7 @@ def _parts(ring: Ring) -> Iterator[tuple[Node, list[tuple[int, int]]]]:
 
 
 def vnode(ring: Ring, number: int) -> dict[str, Any]:
-    """Return the owner of a vnode, the assigned node, and the nodes of the replicas."""
+    """Return a vnode's current owner, its assigned node, and the nodes that hold its replicas."""
     check_vnode(ring, number)
     size = ring.definition.size
     replicas = ring.definition.replicas
@@ -80,7 +80,7 @@ def _handoff(ring: Ring, number: int) -> dict[str, Any]:
 
 
 def handoffs(ring: Ring, source: str, start: int, count: int) -> dict[str, Any]:
-    """Return the workers, and the vnodes from ``start`` on that are not handed off yet."""
+    """Return the ring's workers, and a page of pending handoffs starting at vnode ``start``."""
     check_exists(ring)
     pending = list(ring.pending())
     wanted = (
@@ -108,7 +108,7 @@ def handoffs(ring: Ring, source: str, start: int, count: int) -> dict[str, Any]:
 
 
 def plan(found: Plan, form: str) -> dict[str, Any]:
-    """Return what a change would do.  The field ``plan`` can be committed."""
+    """Return a preview of a plan.  The client sends back the ``plan`` field to commit it."""
     ring = found.ring
     after = {node.slot: node.name for node in found.nodes}
     names = {**ring.names, **after}
@@ -147,7 +147,7 @@ def change(found: RingChange) -> dict[str, Any]:
 
 
 def relocations(moves: list[tuple[int, int, str, str]], form: str = "vnodes") -> dict[str, Any]:
-    """Return from which node to which node vnodes move."""
+    """Group the moved vnodes by source node, and then by destination node."""
     found: dict[str, Any] = {}
     for first, end, source, target in moves:
         targets = found.setdefault(source, {"destinations": {}})["destinations"]
