@@ -87,10 +87,11 @@ class WheelTests(TestCase):
         """Therefore, it does no harm to install both."""
         small, whole = files(PROJECT), files(ROOT)
         self.assertEqual([name for name in small if small[name] != whole.get(name)], [])
-        packages = ("client", "inputs", "integrations", "recipes", "runtime")
+        packages = ("client", "core/recipes", "integrations", "utils/inputs", "utils/runtime")
         packages = tuple(f"uring/{name}/" for name in packages)
         beside = {name for name in small if not name.startswith(packages)}
-        shared = ("__init__.py", "batching.py", "database.py", "errors.py", "py.typed")
+        shared = ("__init__.py", "database.py", "errors.py", "py.typed")
+        shared += ("core/__init__.py", "utils/__init__.py", "utils/batching.py")
         self.assertEqual(beside, {f"uring/{name}" for name in shared})
 
     def test_no_compiler_on_macos_and_windows(self):
