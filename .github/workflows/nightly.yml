@@ -32,6 +32,7 @@ jobs:
           - flood
           - fuzz
           - limits
+          - mixed-workers
           - outbox
           - items
           - partitions

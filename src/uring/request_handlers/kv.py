@@ -29,6 +29,7 @@ from uring.request_handlers.arguments import (
     Read,
     Revision,
     Stamp,
+    Task,
     Ttl,
     Value,
     Write,
@@ -399,7 +400,7 @@ class Lease(Read, frozen=True):
         return {**lease_to_json(lease), "keys": keys} if lease.alive else None
 
 
-COMMANDS: tuple[type[Write | Read], ...] = (
+COMMANDS: tuple[type[Write | Read | Task], ...] = (
     *(Get, Put, Delete, Cas, Look, List, Txn),
     *(Grant, KeepAlive, Revoke, Lease),
 )
