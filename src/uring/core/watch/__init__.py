@@ -1,9 +1,10 @@
-"""Watches: every client gets each change once, in order, from any revision that is still kept.
+"""Watches deliver every change exactly once and in order, starting at any retained revision.
 
-Start with ``hub.py``.  A watch that is up to date gets a change when it is applied.  One that is
-behind reads the history, one piece at a time and as fast as its client reads.  Therefore, a slow
-client needs no queue.  Such watches share the pieces (``history_cache.py``).  A very large revision
-is sent in several turns (``large_batches.py``).
+Start with ``hub.py``.  A *live* watch is up to date, and receives each change as it is applied.  A
+*lagging* watch reads the history in chunks called *pieces*, only as fast as its client consumes
+them, so a slow client needs no queue.  Lagging watches share a cache of pieces
+(``history_cache.py``).  A very large revision is sent over several reactor iterations
+(``large_batches.py``).
 """
 
 from uring.core.watch.hub import Hub

@@ -1,8 +1,8 @@
-"""Pieces of the history, which the subscriptions that are behind share.
+"""A cache of history chunks (*pieces*), shared by all lagging subscriptions.
 
-After a failover, hundreds of watches resume at about the same revision, and most of them want few
-of the changes.  So the names in a piece are kept longer than its changes: a watch skips the pieces
-without its prefix, and reads only the others again.
+After a failover, hundreds of watches resume at about the same revision, and most of them match only
+a few changes.  The cache therefore keeps a piece's key names for longer than its changes.  With the
+names, a watch can skip the pieces that do not match its prefix, and reload only the rest.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from uring.core.watch.subscription import Notification
 
 NAMES_BYTES = 16 << 20
 CHANGES_BYTES = 2 << 20
-"""The memory for the names of all pieces, and for the changes of those that were used last."""
+"""The memory limits for all cached key names, and for the changes of recently used pieces."""
 OVERHEAD, NAME_OVERHEAD = 200, 48
-"""The estimated memory of a piece or a change, and of a name, in addition to its data, in bytes."""
+"""The estimated memory overhead in bytes of each piece or change, and of each key name."""
 SELECTIONS_MAX = 4
-"""The number of prefixes for which a piece keeps its notifications, with their encodings."""
+"""The number of prefixes for which a piece caches its notifications and their encoded forms."""
 
 _FIRST = attrgetter("first")
 _REVISION = attrgetter("revision")
@@ -32,20 +32,20 @@ _REVISION = attrgetter("revision")
 
 @define(eq=False)
 class Piece:
-    """The changes of the revisions from ``first`` to ``last``."""
+    """A chunk of the history: the changes from revision ``first`` to ``last``, inclusive."""
 
     first: int
     last: int
     names: list[bytes]
-    """Their names in ascending order."""
+    """The names of the changed keys, in ascending order."""
     names_size: int
     changes: Sequence[Change]
-    """Empty if they must be read again."""
+    """The changes themselves, or empty if they were evicted and must be read again."""
     size: int
     used: float = field(default=0.0, init=False)
-    """When it was added to the cache, or last searched."""
+    """The time at which the piece was added to the cache, or was last searched."""
     _index: list[tuple[bytes, int]] = field(factory=list, init=False)
-    """The name and the place of each change, in ascending order; empty until it is needed."""
+    """A sorted list of (key name, index into ``changes``).  It is built on first use."""
     _selections: dict[bytes, list[Notification]] = field(factory=dict, init=False)
 
     @classmethod
@@ -62,7 +62,7 @@ class Piece:
         return place < len(self.names) and self.names[place].startswith(prefix)
 
     def select(self, prefix: bytes, first: int) -> Sequence[Notification]:
-        """Return the notifications about the keys with ``prefix``, from revision ``first`` on."""
+        """Return the notifications for keys with ``prefix``, starting at revision ``first``."""
         found = self._selections.get(prefix)
         if found is None:
             if len(self._selections) >= SELECTIONS_MAX:
@@ -96,16 +96,17 @@ class Piece:
 @define(eq=False)
 class PieceCache:
     _pieces: list[Piece] = field(factory=list, init=False)
-    """In ascending order, without overlaps."""
+    """The cached pieces in order of revision.  They never overlap."""
     _names_size: int = field(default=0, init=False)
     _loaded: dict[Piece, None] = field(factory=dict, init=False)
-    """The pieces with changes; the one that was used last is at the end."""
+    """The pieces whose changes are in memory, least recently used first."""
     _changes_size: int = field(default=0, init=False)
 
     def skip(self, revision: int, prefix: bytes, now: float) -> tuple[int, Piece | None, int]:
-        """Skip the pieces from ``revision`` on that have no key with ``prefix``.
+        """Advance from ``revision`` past all cached pieces that have no key with ``prefix``.
 
-        Return the next revision, its piece if that is known, and the number of searched pieces.
+        Return the revision reached, the piece that contains it (None if it is not cached), and the
+        number of pieces searched.
         """
         pieces = self._pieces
         searched = 0
@@ -124,7 +125,7 @@ class PieceCache:
         return revision, None, searched
 
     def add(self, piece: Piece, now: float) -> None:
-        """Add a piece that was just read.  It is cut off where the next known one begins."""
+        """Add a newly read piece, trimming it or its predecessor so that no pieces overlap."""
         piece.used = now
         while self._pieces and self._names_size > NAMES_BYTES:
             self._remove(0)
@@ -144,7 +145,7 @@ class PieceCache:
         self._changes_size += piece.size
 
     def expire(self, before: float) -> None:
-        """Remove the pieces that were last used before this time."""
+        """Evict the pieces that have not been used since the time ``before``."""
         for place in reversed(range(len(self._pieces))):
             if self._pieces[place].used < before:
                 self._remove(place)

@@ -1,4 +1,4 @@
-"""Sends every change to the subscriptions: at once, or from the history."""
+"""Delivers changes to subscriptions: immediately if they are live, or else from the history."""
 
 from __future__ import annotations
 
@@ -34,68 +34,76 @@ from uring.errors import InternalError, Overloaded, Unavailable, UringError
 
 SWEEP_SECONDS = 0.5
 SNAPSHOTS_MAX = 4
-"""Snapshots that are sent at the same time; others wait."""
+"""The maximum number of snapshots that are sent concurrently.  Further subscriptions wait."""
 LIVE_EVENTS = 10_000
-"""Events that are sent at once, to all subscriptions together."""
+"""The number of events, summed over all subscriptions, after which publishing defers
+large batches."""
 SMALL_BATCH = 100
-"""Further subscriptions get a larger batch from the history, one after the other."""
+"""The largest batch that is still sent immediately once LIVE_EVENTS is exceeded.  A subscription
+with a larger batch falls behind, and later reads it from the history."""
 BYTES_PER_EVENT = 512
-"""For these two limits, values of this size count as one more event."""
+"""For LIVE_EVENTS and SMALL_BATCH, this many bytes of values count as one extra event."""
 TURN_BYTES = 512 << 10
-"""The work for subscriptions that are behind after which the reactor handles other events.  It is
-measured as the size of the pieces that they get, and takes some milliseconds."""
+"""The work budget for lagging subscriptions in one reactor iteration, in bytes of history sent.  It
+corresponds to a few milliseconds."""
 VISIT_BYTES, SEARCH_BYTES = 1000, 100
-"""The same measure for the turn of a subscription, and for a piece that is searched."""
+"""The costs, charged against TURN_BYTES, of visiting one subscription and of searching
+one piece."""
 CACHE_SECONDS = 10.0
-"""The time for which a piece of the history is kept after its last use."""
+"""How long a piece of the history stays cached after its last use."""
 
 
 def _weight_of(batch: Sequence[Notification]) -> int:
-    """Return the number of events that ``batch`` counts as."""
+    """Return the size of ``batch`` in events, counting large values as extra events."""
     changes = [event for each in batch for event in each.events if type(event) is Change]
     return len(batch) + sum([len(each.new) + len(each.old) for each in changes]) // BYTES_PER_EVENT
 
 
 @define(eq=False)
 class Hub:
-    """All subscriptions of a node.  Its methods are for the reactor thread."""
+    """Manages all of a node's subscriptions.  Call its methods only from the reactor thread."""
 
     clock: Any
     history: History
     submit: Callable[[Callable[[], Any], Callable[[Any], None]], None]
-    """Runs jobs in order in a thread."""
+    """Runs a job in a worker thread, and passes its result to a callback.  Jobs run in order."""
     open_view: Callable[[], Any | None]
-    """Returns a view of the present state; None while the state is being replaced."""
+    """Opens a read-only view of the current state.  Returns None while the state is being
+    replaced."""
     read: Callable[[Callable[[Any], Any], Callable[[Any], None]], bool]
-    """Calls the first function with a view of the state in a thread, and the second one with the
-    result.  Returns False, and does nothing, while the state is being replaced."""
+    """Runs the first function in a thread with a view of the state, and passes its result to the
+    second function.  While the state is being replaced, it does nothing and returns False."""
     refusal: Callable[[], UringError | None] = lambda: None
-    """Returns why replicated changes must not be sent at the moment, or None."""
+    """Returns an error if the node must not send replicated changes at the moment, or else None."""
     guarded: Callable[[Callable[[], None]], None] = lambda work: work()
-    """Runs calls of the reactor and of threads; an exception in them stops the node."""
+    """Wraps callbacks from the reactor and from threads, so that an exception stops the node."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.watch"))
     _live: PrefixIndex = field(factory=PrefixIndex, init=False)
     _local: dict[Subscription, None] = field(factory=dict, init=False)
-    """The subscriptions to events of this node only."""
+    """The subscriptions to this node's local events, which are not replicated."""
     _all: dict[Subscription, None] = field(factory=dict, init=False)
     _waiting: dict[Subscription, None] = field(factory=dict, init=False)
     _queue: deque[Subscription] = field(factory=deque, init=False)
-    """Subscriptions that are behind and whose clients read; each gets one piece in turn."""
+    """Lagging subscriptions that are ready for more.  They are served round-robin, one
+    piece each."""
     _blocked: deque[Subscription] = field(factory=deque, init=False)
-    """Those that wait for the end of a read of the history, which may have their next piece."""
+    """Subscriptions waiting for the history read in progress, which may return the piece
+    they need."""
     _is_reading: bool = field(default=False, init=False)
     _pieces: PieceCache = field(factory=PieceCache, init=False)
     _work_done: float = field(default=0.0, init=False)
     _working: Any = field(default=None, init=False)
     _snapshots: int = field(default=0, init=False)
     _snapshots_wanted: dict[Subscription, None] = field(factory=dict, init=False)
-    """The subscriptions that wait for the end of another snapshot."""
+    """Subscriptions waiting to start a snapshot, because SNAPSHOTS_MAX are already in progress."""
     _swept: float = field(default=0.0, init=False)
 
     # -- interface of the API ----------------------------------------------------------------------
 
     def subscribe(self, watch: Watch, sink: Sink) -> Subscription:
-        """Begin a watch.  ``sink.subscribed`` is called at once, all other methods later."""
+        """Start a watch.  ``sink.subscribed`` is called immediately, and its other
+        methods later.
+        """
         subscription = Subscription(
             watch,
             sink,
@@ -119,7 +127,7 @@ class Hub:
     # -- interface of the node ---------------------------------------------------------------------
 
     def publish(self, applied: Sequence[Applied]) -> None:
-        """Send the events of applied entries to the subscriptions that are up to date."""
+        """Send the events of newly applied log entries to the live subscriptions."""
         for each in applied:
             self.history.append(each)
         events = [event for each in applied for event in each.events] if self._all else []
@@ -145,7 +153,9 @@ class Hub:
                 self._send(subscription, [notification], self.clock.seconds())
 
     def sweep(self) -> None:
-        """Send progress, and end subscriptions that wait too long.  Call this at every tick."""
+        """Send progress notifications, and end subscriptions that timed out.  Call on
+        every tick.
+        """
         now = self.clock.seconds()
         if now - self._swept < SWEEP_SECONDS:
             return
@@ -163,10 +173,10 @@ class Hub:
                 self._end_if_late(subscription, now)
 
     def state_replaced(self, revision: int, floor: int) -> None:
-        """Continue after a snapshot from another node has replaced the state.
+        """Resume the subscriptions after a Raft snapshot has replaced this node's state.
 
-        The changes up to ``revision`` were not applied here; the subscriptions read them from the
-        history.
+        This node never applied the changes that led up to ``revision``, so the subscriptions must
+        read them from the history.
         """
         following = self.history.next
         self.history.reset(revision, floor)
@@ -183,9 +193,9 @@ class Hub:
                 self._enqueue(subscription)
 
     def end(self, error: UringError, following: int | None = None, local: bool = False) -> None:
-        """End the subscriptions; those to events of this node only if ``local`` is true.
+        """End all subscriptions to keys with ``error``, and those to local events too if ``local``.
 
-        ``following`` is the first revision that was not sent to up-to-date subscriptions.
+        ``following`` is the first revision that has not been sent to the live subscriptions.
         """
         for subscription in list(self._all):
             if subscription.watch.prefix or local:
@@ -193,7 +203,7 @@ class Hub:
                 self._end(subscription, error, resume)
 
     def _may_send(self, following: int | None = None) -> bool:
-        """Return whether replicated changes may be sent; if not, end the subscriptions."""
+        """Return whether replicated changes may be sent.  If not, end all subscriptions to keys."""
         problem = self.refusal()
         if problem is not None:
             self.end(problem, following)
@@ -204,7 +214,7 @@ class Hub:
         if self._working is not None and self._working.active():
             self._working.cancel()
 
-    # -- subscriptions that are up to date ---------------------------------------------------------
+    # -- live subscriptions ------------------------------------------------------------------------
 
     def _go_live(self, subscription: Subscription) -> None:
         subscription.mode = Mode.LIVE
@@ -222,7 +232,9 @@ class Hub:
         weight = 0
         weighed = None
         for subscription, batch in matches:
-            if batch is not weighed:  # the subscriptions to a prefix follow each other
+            # Subscriptions with the same prefix are consecutive and share a batch, so weigh it only
+            # once.
+            if batch is not weighed:
                 weight = _weight_of(batch)
                 weighed = batch
             is_late = sent >= LIVE_EVENTS and weight > SMALL_BATCH
@@ -233,7 +245,7 @@ class Hub:
         self, subscription: Subscription, batch: list[Notification], now: float, is_late: bool
     ) -> None:
         if subscription.mode is not Mode.LIVE:
-            return  # the sink of another subscription has closed it
+            return  # Another subscription's sink closed this one during the same publish.
         if subscription.sink.full or is_late:
             self._fall_behind(subscription, batch[0].resume_point)
             if not subscription.sink.full:
@@ -249,25 +261,26 @@ class Hub:
 
     def _send(self, subscription: Subscription, batch: Sequence[Notification], now: float) -> None:
         subscription.is_fresh = False
-        try:  # the same as _call, which is too slow for each event of each subscription
+        try:  # Inlined from _call(), which is too slow for this hot path.
             if subscription.sink.on_events(batch) is not False:
                 subscription.last_event_at = now
         except Exception:
             self._failed(subscription, batch[0].resume_point if subscription.watch.prefix else None)
 
     def _call(self, subscription: Subscription, method: str, *arguments: Any) -> Any:
-        """Call a method of the sink; an exception in it ends only this subscription."""
+        """Call a method of the sink.  If it raises, end only this subscription."""
         try:
             return getattr(subscription.sink, method)(*arguments)
         except Exception:
             self._failed(subscription, self._resume_point(subscription, self.history.next))
 
     def _failed(self, subscription: Subscription, resume: int | None) -> None:
-        self.log.failure("a watch has failed")
-        if subscription.mode is not Mode.ENDED:  # otherwise, the sink knows of its end
+        self.log.failure("a watch failed with an unexpected error")
+        # If the subscription has already ended, do not notify the sink again.
+        if subscription.mode is not Mode.ENDED:
             self._end(subscription, InternalError(FAILED), resume)
 
-    # -- subscriptions that are behind -------------------------------------------------------------
+    # -- lagging subscriptions ---------------------------------------------------------------------
 
     def _resumed(self, subscription: Subscription) -> None:
         if subscription.mode in (Mode.BEHIND, Mode.SNAPSHOT):
@@ -288,7 +301,9 @@ class Hub:
             self._working = self.clock.callLater(0, self.guarded, self._work)
 
     def _work(self) -> None:
-        """Send one piece each to some subscriptions, so that the reactor is not busy for long."""
+        """Send one piece to each queued subscription, until this reactor iteration's budget is
+        spent.
+        """
         self._working = None
         self._work_done = 0
         self._may_send()
@@ -334,7 +349,10 @@ class Hub:
                 self._catch_up(subscription)
 
     def _catch_up(self, subscription: Subscription) -> None:
-        """Skip the pieces without changes for a subscription, and send or read the next one."""
+        """Send a lagging subscription its next relevant piece, or start reading it from disk.
+
+        Cached pieces that contain no keys with the subscription's prefix are skipped.
+        """
         now = self.clock.seconds()
         prefix = subscription.watch.prefix
         wanted, piece, searched = self._pieces.skip(subscription.next, prefix, now)
@@ -364,7 +382,8 @@ class Hub:
             lambda view: Piece.of(read(view, first, PIECE_BYTES)),
             lambda result: self.guarded(lambda: self._was_read(subscription, result)),
         ):
-            self._is_reading = subscription.is_reading = False  # the next sweep tries again
+            # The state is being replaced.  The next sweep will retry.
+            self._is_reading = subscription.is_reading = False
 
     def _was_read(self, subscription: Subscription, result: Piece | Failure | None) -> None:
         self._is_reading = subscription.is_reading = False
@@ -375,12 +394,16 @@ class Hub:
         floor = self.history.floor
         is_missing = isinstance(result, Failure)
         if isinstance(result, Failure):
-            self.log.warn("a watch has ended: {why}", why=result.getErrorMessage())
+            self.log.warn(
+                "cancelling a watch because the history could not be read: {why}",
+                why=result.getErrorMessage(),
+            )
         elif result and result.first <= wanted:
             self._pieces.add(result, self.clock.seconds())
             self._send_piece(subscription, result)
         elif wanted <= floor:
-            # It was compacted meanwhile, or the floor is a revision that a recovery has skipped.
+            # Either the revision was compacted during the read, or it is a floor that a recovery
+            # skipped to.  Such a floor has no changes, so step past it.
             subscription.next += wanted == floor
         else:
             is_missing = True
@@ -408,7 +431,7 @@ class Hub:
     def _match_large(
         self, events: Sequence[Event]
     ) -> Iterator[tuple[Subscription, list[Notification]]]:
-        """Begin to send ``events`` in parts, and yield the subscriptions that get them at once."""
+        """Start sending large matches in parts.  Yield the subscriptions that get theirs whole."""
         for subscriptions, matching in self._live.select(events):
             if large_batches.is_larger(matching, large_batches.PART_BYTES):
                 accepting = [each for each in subscriptions if each.watch.accepts_parts]
@@ -420,7 +443,7 @@ class Hub:
                 yield from zip(others, repeat(list(notifications(matching))))
 
     def _begin_parts(self, subscription: Subscription, backlog: Backlog, first: int) -> None:
-        """Send the parts of a batch, which begins with revision ``first``, in later turns."""
+        """Queue a large batch to be sent in parts.  ``first`` is the batch's first revision."""
         subscription.backlog = backlog
         self._fall_behind(subscription, first)
         self._enqueue(subscription)
@@ -446,7 +469,7 @@ class Hub:
         self._snapshots_wanted.pop(subscription, None)
         view = self.open_view()
         if view is None or watch.read_snapshot is None:
-            return  # the next sweep tries again
+            return  # The next sweep will retry.
         self._snapshots += 1
         revision = self.history.next - 1
         subscription.mode = Mode.SNAPSHOT
@@ -474,7 +497,7 @@ class Hub:
         if not self._may_send():
             return
         if isinstance(result, Failure):
-            self.log.failure("a snapshot for a watch cannot be read", failure=result)
+            self.log.failure("could not read the snapshot for a watch", failure=result)
             self._end(subscription, Unavailable("the snapshot could not be read; try again"), None)
             return
         items, is_last = result
@@ -494,7 +517,7 @@ class Hub:
         for subscription in islice(self._snapshots_wanted, SNAPSHOTS_MAX - self._snapshots):
             self._enqueue(subscription)
 
-    # -- the end -----------------------------------------------------------------------------------
+    # -- ending subscriptions ----------------------------------------------------------------------
 
     def _end_if_late(self, subscription: Subscription, now: float) -> None:
         resume = self._resume_point(subscription, self.history.next)
@@ -504,13 +527,13 @@ class Hub:
             self._enqueue(subscription)
 
     def _resume_point(self, subscription: Subscription, following: int) -> int | None:
-        """Return the first revision that was not sent."""
+        """Return the revision from which the client should resume, or None if it cannot resume."""
         if not subscription.watch.prefix:
             return None
         if subscription.mode is Mode.LIVE:
             return following
         if subscription.is_fresh and subscription.watch.begins_with_snapshot:
-            return None  # the snapshot was not complete
+            return None  # The initial snapshot is incomplete, so the client must start over.
         return subscription.next
 
     def _end(self, subscription: Subscription, error: UringError, resume: int | None) -> None:

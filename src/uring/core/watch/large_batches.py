@@ -1,7 +1,7 @@
-"""Large batches of events, which a subscription gets in parts.
+"""Splits large batches of events into parts, which are sent in separate reactor iterations.
 
-One revision can have 10,000 events with 32 MiB.  Encoding them at once would keep the reactor for
-half a second.
+A single revision can contain 10,000 events and 32 MiB.  Encoding all of it in one go would block
+the reactor for half a second.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from uring.core.watch.subscription import Notification
 
 LARGE_BYTES = 4 << 20
 PART_BYTES = 1 << 20
-"""The size from which a batch is divided, and the size of its parts."""
+"""Batches larger than LARGE_BYTES are split into parts of about PART_BYTES."""
 EVENT_BYTES = 1500
-"""Encoding an event takes as long as encoding this many more bytes of its value."""
+"""The fixed cost of encoding an event, expressed as an equivalent number of value bytes."""
 
 Part: TypeAlias = Sequence[Notification]
 
 
 def size_of(events: Iterable[Event]) -> int:
-    """Return a measure of the work for encoding ``events``."""
+    """Return the estimated cost of encoding ``events``, in bytes."""
     size = 0
     for each in events:
         size += EVENT_BYTES
@@ -36,14 +36,14 @@ def size_of(events: Iterable[Event]) -> int:
 
 
 def is_larger(events: Sequence[Event], size: int) -> bool:
-    """Tell whether :func:`size_of` exceeds ``size``, without looking at all of many events."""
+    """Return whether ``size_of(events)`` exceeds ``size``, examining only as many as necessary."""
     return size_of(events[: size // EVENT_BYTES + 1]) > size
 
 
 def divide(notifications: Iterable[Notification]) -> Iterator[Part]:
-    """Yield parts with whole revisions, or with a part of a single large revision.
+    """Split ``notifications`` into parts, consuming the iterable lazily.
 
-    ``notifications`` is read only as far as the next part needs it.
+    Each part contains either whole revisions, or a fragment of one large revision.
     """
     part = list[Notification]()
     size = 0
@@ -63,7 +63,7 @@ def divide(notifications: Iterable[Notification]) -> Iterator[Part]:
 
 
 def _divide_revision(notifications: Iterable[Notification]) -> Iterator[tuple[Part, int, bool]]:
-    """Yield the parts of a revision with their sizes, and whether that is the whole revision."""
+    """Split one revision, and yield (part, size, whether the part is the whole revision)."""
     part = list[Notification]()
     size = 0
     is_whole = True

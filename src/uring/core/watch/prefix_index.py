@@ -1,4 +1,4 @@
-"""Index of the subscriptions that are up to date, by the prefix of their keys."""
+"""An index of the live subscriptions by key prefix."""
 
 from __future__ import annotations
 
@@ -23,21 +23,22 @@ def _add(counter: Counter[T], key: T, change: int) -> None:
 
 @define(eq=False)
 class PrefixIndex:
-    """Finds the subscriptions for an event.
+    """Finds the subscriptions whose prefix matches an event's key.
 
-    The cost of an event depends on the number of different lengths of prefixes, and not on the
-    number of subscriptions.
+    A lookup's cost depends on the number of distinct prefix lengths, not on the number of
+    subscriptions.
     """
 
     _groups: dict[bytes, dict[Subscription, None]] = field(factory=dict, init=False)
     _lengths: list[int] = field(factory=list, init=False)
-    """The lengths of the prefixes, in ascending order."""
+    """The distinct prefix lengths, in ascending order."""
     _counts: Counter[int] = field(factory=Counter, init=False)
     """The number of prefixes of each length."""
     _heads: Counter[bytes] = field(factory=Counter, init=False)
-    """The prefixes, cut to ``_head_length``."""
+    """The prefixes truncated to ``_head_length``, which rule out most events with a
+    single lookup."""
     _head_length: int = field(default=0, init=False)
-    """The length of the shortest prefix since the index was last empty."""
+    """The length of the shortest prefix that was added since the index was last empty."""
 
     def add(self, subscription: Subscription) -> None:
         prefix = subscription.watch.prefix
@@ -63,7 +64,7 @@ class PrefixIndex:
             self._lengths = sorted(self._counts)
 
     def candidates(self, events: Iterable[Event]) -> list[Event]:
-        """Return the events that can match.  Usually these are few, and this is quick."""
+        """Return the events that might match a subscription.  This is a cheap prefilter."""
         if not self._lengths:
             return []
         length = self._head_length
@@ -71,9 +72,10 @@ class PrefixIndex:
         return [event for event in events if event.name[:length] in heads]
 
     def select(self, events: Sequence[Event]) -> Iterator[tuple[list[Subscription], list[Event]]]:
-        """Yield the subscriptions to each prefix with its events.
+        """Yield (subscriptions, matching events) for each prefix that has matches.
 
-        This is several times faster than :meth:`match`, but prefixes share no notifications.
+        This is several times faster than :meth:`match`, but it yields raw events, so overlapping
+        prefixes cannot share notifications.
         """
         found: dict[bytes, list[Event]] = {}
         for length in self._lengths:

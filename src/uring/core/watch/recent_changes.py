@@ -1,4 +1,4 @@
-"""The newest changes in memory, for watches that were interrupted only for a moment."""
+"""Keeps the latest changes in memory, so that briefly interrupted watches need no disk read."""
 
 from __future__ import annotations
 
@@ -17,13 +17,14 @@ from uring.core.watch.subscription import Notification
 
 TAIL_BYTES = 1 << 20
 RECORD_OVERHEAD = 200
-"""The estimated memory of a record in addition to its changes, in bytes."""
+"""The estimated memory overhead of a history record, in bytes."""
 PIECE_BYTES = 128 << 10
-"""The size of the changes that a subscription gets in one turn, in about 2 ms."""
+"""The amount of history that a lagging subscription gets at a time.  Sending it takes
+about 2 ms."""
 
 
 def notifications(events: Sequence[Event]) -> Iterator[Notification]:
-    """Yield the notifications about ``events`` for subscriptions."""
+    """Wrap ``events`` in notifications, grouping each revision's changes to system keys."""
     for revision, group in groupby(events, attrgetter("revision")):
         system = []
         for event in group:
@@ -37,12 +38,12 @@ def notifications(events: Sequence[Event]) -> Iterator[Notification]:
 
 @define(eq=False)
 class History:
-    """The range of revisions that the state has, and the newest records of changes."""
+    """Tracks the range of readable revisions, and caches the latest history records."""
 
     last: int
-    """The present revision."""
+    """The current revision."""
     floor: int
-    """The oldest revision that can be read, 0 if there was no compaction."""
+    """The oldest readable revision, or 0 if the history was never compacted."""
     _tail: deque[Record] = field(factory=deque, init=False)
     _size: int = field(default=0, init=False)
 
@@ -61,14 +62,14 @@ class History:
             self._size -= _memory_of(self._tail.popleft())
 
     def recent(self, revision: int) -> list[Change]:
-        """Return some changes from ``revision`` on if they are in memory, otherwise none.
+        """Return about PIECE_BYTES of changes from ``revision`` on, or [] if it is not in memory.
 
-        The first ones may be older.
+        Records are returned whole, so the result may start with earlier revisions.
         """
         if not self._tail or revision < self._tail[0].first:
             return []
         records: list[Record] = []
-        # Most readers are nearly up to date, so the search begins with the newest record.
+        # Search backwards from the newest record, because most watches are nearly up to date.
         for record in reversed(self._tail):
             if record.last < revision:
                 break
@@ -82,12 +83,12 @@ class History:
         return found
 
     def release_memory(self) -> None:
-        """Forget the changes in memory, because the state has them, too."""
+        """Drop the cached records.  They can still be read from the stored history."""
         self._tail.clear()
         self._size = 0
 
     def reset(self, revision: int, floor: int) -> None:
-        """Continue after another state, at ``revision``, has replaced the present one."""
+        """Start over at ``revision``, after a snapshot has replaced the node's state."""
         self.release_memory()
         self.last = revision
         self.floor = floor

@@ -1,4 +1,4 @@
-"""Watch requests, and the progress of each subscription."""
+"""The types that describe a watch, its receiver, and its progress."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from uring.core.keyspace.changes import Change, Event
 from uring.errors import UringError
 
 Pieces: TypeAlias = Iterator[tuple[Sequence[Any], bool]]
-"""Items of a snapshot, and whether they are the last ones."""
+"""An iterator over a snapshot, which yields (items, whether this is the last chunk)."""
 FAILED = (
     "the watch has failed, and the reason was logged; if it fails again at the same revision, "
     "begin with a snapshot"
@@ -21,81 +21,86 @@ FAILED = (
 
 
 class Notification(Struct, eq=False):
-    """Events that a watch gets together: one, or all changes of the system's keys in a revision."""
+    """Events that are delivered together: one event, or a revision's changes to system keys."""
 
     revision: int
     events: Sequence[Any]
-    """Changes and FailedTxns; for events of this node only, one dictionary."""
+    """Change and FailedTxn objects or, for a node's local event, a single dictionary."""
     is_kept: bool = True
-    """Whether the history has the events, so that a client can resume after them."""
+    """Whether the events are stored in the history, so that a client can resume after them."""
     texts: Sequence[bytes] = ()
-    """The events as JSON: the API encodes them once for all clients."""
+    """A cache of the events as JSON, so that the API encodes them only once for all clients."""
     encoded: dict[object, Any] = {}
-    """The messages that APIs have made of batches that begin with this notification.  All
-    subscriptions with the same prefix get the same objects."""
+    """A cache of the messages that APIs have encoded for batches starting with this notification.
+    It is shared, because subscriptions with the same prefix receive the same Notification objects.
+    """
     has_more: bool = False
-    """Whether this ends a batch, and the next batch has more events of the same revision.  Each of
-    these batches then has only this revision."""
+    """Whether this is the last notification in its batch, and the revision continues in the next
+    batch.  When a revision is split in this way, its batches contain no other revisions."""
 
     @property
     def resume_point(self) -> int:
-        """The revision from which a client must continue that has not got this notification."""
+        """The revision from which a client must resume if it missed this notification."""
         return resume_point(self.events[0])
 
 
 def resume_point(event: Event) -> int:
-    """Return the revision from which a client must continue that has not got ``event``."""
-    # The revision of a failed transaction is that of the change before it.
+    """Return the revision from which a client must resume if it missed ``event``."""
+    # A failed transaction carries the revision of the preceding change, which the client already
+    # has.
     return event.revision + (type(event) is not Change)
 
 
 @frozen(kw_only=True)
 class Watch:
     prefix: bytes
-    """The beginning of the names of the keys; empty for events of this node only."""
+    """The prefix of the key names to watch, or empty to watch this node's local events."""
     start: int | None = None
-    """The first revision; None for the next one."""
+    """The first revision to deliver, or None to deliver only future changes."""
     read_snapshot: Callable[[Any], Pieces] | None = None
-    """Reads the keys from a view of the state, in a thread.  It is used if the history no longer
-    has ``start``."""
+    """Reads a snapshot of the watched keys from a view of the state, in a thread.  It is needed if
+    ``begins_with_snapshot`` is set, or if ``start`` has been compacted."""
     begins_with_snapshot: bool = False
     progress: float = 0.0
-    """Seconds without events after which the client gets the present revision; 0 for never."""
+    """The idle time in seconds after which the client is sent the current revision, or 0
+    for never."""
     accepts_parts: bool = False
-    """Whether the sink can take a revision in several batches; see ``Notification.has_more``."""
+    """Whether the sink accepts a revision split over several batches
+    (``Notification.has_more``)."""
 
 
 class Sink(Protocol):
-    """The connection of a client.  If a method raises, the watch ends with InternalError.
+    """Receives a watch's events on behalf of a client connection.
 
-    A subclass needs only ``full``, ``on_events`` and ``ended``.
+    If a method raises, the watch ends with InternalError.  A subclass has to implement only
+    ``full``, ``on_events`` and ``ended``.
     """
 
     @property
     def full(self) -> bool:
-        """Whether the client does not read.  Call :meth:`Subscription.resume` when it does."""
+        """Whether the client's buffer is full.  Call :meth:`Subscription.resume` when it drains."""
 
     def subscribed(self, revision: int) -> None:
-        """The watch begins, and the state is at ``revision``."""
+        """Called when the watch starts.  ``revision`` is the current revision."""
         return
 
     def on_events(self, batch: Sequence[Notification]) -> bool | None:
-        """These events happened, in this order.  Return False if none was sent to the client."""
+        """Deliver a batch of events, in order.  Return False if none was sent to the client."""
 
     def compacted(self, revision: int, oldest: int) -> None:
-        """The first revision is no longer kept: a snapshot at ``revision`` follows."""
+        """Called if the start revision was compacted.  A snapshot at ``revision`` will follow."""
         return
 
     def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
-        """A piece of the state at ``revision``."""
+        """Deliver one chunk of a snapshot taken at ``revision``."""
         return
 
     def progress(self, revision: int) -> None:
-        """The client has all events up to ``revision``."""
+        """Called on an idle watch, to confirm that the client has all events up to ``revision``."""
         return
 
     def ended(self, error: UringError, resume: int | None) -> None:
-        """The watch has ended.  The client misses nothing if it continues from ``resume``."""
+        """Called when the watch ends.  The client misses nothing if it restarts at ``resume``."""
 
 
 class Mode(Enum):
@@ -118,30 +123,30 @@ class Snapshot:
 
 @define(eq=False)
 class Backlog:
-    """The parts of a large batch that a subscription has not got yet."""
+    """The parts of a large batch that have not been sent to a subscription yet."""
 
     parts: Iterator[Sequence[Notification]]
-    """Each part is made when the first subscription needs it."""
+    """The remaining parts.  Each is built lazily, when the first subscription needs it."""
     following: int
-    """The revision after the batch."""
+    """The revision at which the subscription continues after the batch."""
 
 
 @define(eq=False)
 class Subscription:
-    """A watch and its progress.  Only the hub changes it."""
+    """An active watch and its progress.  Only the Hub modifies it."""
 
     watch: Watch
     sink: Sink
     next: int
-    """The first revision that was not sent.  It is not updated while the mode is LIVE."""
+    """The next revision to send.  It is not kept up to date while the mode is LIVE."""
     last_event_at: float
-    """When the client got the last message, or when the subscription began or fell behind; seconds
-    of the node's clock."""
+    """The time on the node's clock at which the subscription last sent a message, started, or fell
+    behind."""
     mode: Mode = Mode.BEHIND
     is_fresh: bool = True
-    """Whether nothing was sent yet, so that a snapshot may replace missing events."""
+    """Whether nothing has been sent yet.  Only then may a snapshot replace compacted events."""
     is_reading: bool = False
-    """Whether a thread reads for this subscription."""
+    """Whether a thread is currently reading history or a snapshot for this subscription."""
     is_queued: bool = False
     snapshot: Snapshot | None = None
     backlog: Backlog | None = None
@@ -150,7 +155,7 @@ class Subscription:
 
     @property
     def missing(self) -> int | None:
-        """The first revision that was not sent, None if the watch is up to date."""
+        """The first revision that has not been sent, or None if the watch is up to date."""
         return None if self.mode is Mode.LIVE else self.next
 
     def resume(self) -> None:

@@ -1,4 +1,4 @@
-"""When a node gives up on a watch whose client is too slow, or that has to wait too long."""
+"""Timeouts for watches that wait too long, or whose clients read too slowly."""
 
 from __future__ import annotations
 
@@ -6,19 +6,19 @@ from uring.core.watch.subscription import Mode, Subscription
 from uring.errors import Overloaded, Unavailable, UringError
 
 WAIT_SECONDS = 10.0
-"""Time for this node to reach the revision that a client asks for."""
+"""How long a watch waits for this node to reach the requested start revision."""
 STALL_SECONDS = 60.0
-"""Time in which a client that is behind must read something."""
+"""How long a lagging client may go without reading anything."""
 SNAPSHOT_SECONDS = 600.0
-"""Time for a snapshot.  The database keeps old values meanwhile."""
+"""The time limit for sending a snapshot, during which the database must retain old values."""
 
 
 def expired_timeout(
     subscription: Subscription, now: float, resume: int | None
 ) -> tuple[UringError, int | None] | None:
-    """Return the error and the revision to resume from, if ``subscription`` has timed out.
+    """Return (error, revision to resume from) if ``subscription`` has timed out, or else None.
 
-    ``resume`` is the first revision that was not sent.
+    ``resume`` is the first revision that has not been sent.
     """
     snapshot = subscription.snapshot
     mode = subscription.mode
