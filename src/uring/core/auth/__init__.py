@@ -1,4 +1,4 @@
-"""Access control: the tokens that a node knows, and what each role may do.
+"""Access control: access tokens, and the permissions of each role.
 
 Start with ``permissions.py``.
 """

@@ -1,4 +1,4 @@
-"""The role and the keys that each command, query and watch needs."""
+"""Determines which role and keys a request needs, and whether a token grants them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _LEVELS = {"read": 0, "write": 1, "admin": 2}
 
 @frozen
 class Permission:
-    """A role, and ranges of keys: pairs of the first name and the end."""
+    """The role that a request needs, and the key ranges it accesses as (start, end) pairs."""
 
     role: str
     ranges: tuple[tuple[bytes, bytes], ...] = ()
@@ -44,7 +44,8 @@ ADMIN = Permission("admin")
 
 def needed(request: Command | Query) -> Permission:
     """Return the permission that a command or query needs."""
-    if isinstance(request, Step):  # it writes the record of its call, even if it only reads
+    # A Step records its call for idempotency, so it is a write even if its command only reads.
+    if isinstance(request, Step):
         return Permission("write", needed(request.command).ranges)
     if isinstance(request, Once):
         return needed(request.command)
@@ -53,7 +54,8 @@ def needed(request: Command | Query) -> Permission:
         return Permission("read" if only_reads(request) else "write", ranges)
     if isinstance(request, Compact | RaiseCounters):
         return ADMIN
-    # The keys of a lease are checked when they are known: see uring.request_handlers.authorization.
+    # Access to a lease's keys is checked later, once the keys are known.  See
+    # uring.request_handlers.authorization.
     return READ if isinstance(request, GetLease | GetLeases) else Permission("write")
 
 
@@ -68,7 +70,7 @@ def _ranges(op: Op) -> Iterator[tuple[bytes, bytes]]:
 
 
 def refusal(token: Token, needed: Permission) -> Forbidden | None:
-    """Return why ``token`` does not give the permission, None if it does."""
+    """Return a Forbidden error if ``token`` lacks the ``needed`` permission, or else None."""
     role = needed.role
     if any(name <= AUTH < (end or name + b"\0") for name, end in needed.ranges):
         role = "admin"
@@ -80,13 +82,14 @@ def refusal(token: Token, needed: Permission) -> Forbidden | None:
 
 
 def outside(token: Token, ranges: Iterable[tuple[bytes, bytes]]) -> Forbidden | None:
-    """Return why ``token`` does not give access to all of these keys, or None."""
+    """Return a Forbidden error if any range is outside the token's prefixes, or else None."""
     if not token.prefixes:
         return None
     prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
     for name, end in ranges:
         if not end and name.startswith(prefixes):
-            continue  # the usual case, of which a lease or a transaction has thousands
+            # Fast path for single keys, because a lease or transaction can have thousands.
+            continue
         if name[:1] == CLIENT and not any(
             name.startswith(prefix) and end <= after(prefix) for prefix in prefixes
         ):

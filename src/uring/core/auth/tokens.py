@@ -1,19 +1,20 @@
-"""Access tokens.
+"""Stores and verifies access tokens.
 
-All tokens are in the value of one key.  A token is "ID.SECRET"; the value contains the SHA-256 of
-the secret.  A slow hash would make guessing a password expensive, but a secret of 256 random bits
-cannot be guessed.
+All tokens are stored in the value of a single key, AUTH.  A token has the form "ID.SECRET", and
+only the secret's SHA-256 is stored.  A slow password hash is unnecessary, because a secret of 256
+random bits cannot be guessed.
 
-The role of a client's certificate is a token without a secret: its name is that of the certificate,
-and its digest is empty.  Releases that know no certificates keep such a token, list it and can
-remove it, but accept no text for it, because no SHA-256 is empty.  They would drop a new field.
+A client certificate's role is stored as a token with the certificate's name and an empty digest.
+Releases without certificate support preserve, list and can remove such a token, but never accept a
+secret for it, because no SHA-256 is empty.  A new field would not work, because those releases
+would drop it.
 
-Each batch in the log names the revision of this key.  A batch that was checked against older tokens
-has no effect.
+Each batch in the Raft log records the revision of AUTH that its commands were authorized against.
+If the tokens have changed since, the batch has no effect.
 
-Release 0.1.0 let clients overwrite the key.  A value that cannot be decoded does not count: the
-tokens before it stay valid.  If these are not known any more, nobody has access until
-``uring recover --admin-token`` adds a token.
+Release 0.1.0 allowed clients to overwrite AUTH, so its value may be undecodable.  Such a value is
+ignored, and the previous tokens stay valid.  If the previous tokens are no longer in the history,
+nobody has access until ``uring recover --admin-token`` adds a token.
 """
 
 from __future__ import annotations
@@ -42,23 +43,23 @@ from uring.errors import BadRequest, Conflict, NotFound
 Role: TypeAlias = Literal["read", "write", "admin"]
 ROLES = get_args(Role)
 TOKENS_MAX = 1024
-"""Every node has all tokens in memory."""
+"""The maximum number of tokens.  It is limited because every node keeps them all in memory."""
 PREFIXES_MAX = 16
 NAME_BYTES_MAX = 255
 RETRIES_MAX = 100
-"""The waiting calls that are repeated in one tick, which takes some 10 ms.  Those of a whole fleet
-would take so long that no election could succeed."""
+"""The maximum number of waiting calls to retry per tick, which takes about 10 ms.  Retrying a whole
+fleet's calls together would block the node for so long that no election could succeed."""
 NO_SECRET = b""
-"""The digest of a token for a certificate."""
+"""Stored instead of a digest when a client certificate identifies the client."""
 TEXT_BYTES_MAX = 256
-"""Longer tokens are rejected without hashing them; valid ones have 60 bytes."""
+"""Tokens longer than this are rejected without being hashed.  Valid tokens have 60 bytes."""
 INITIAL = "initial"
-"""The name of the token of --initial-token."""
+"""The name given to the token that is passed with --initial-token."""
 RECOVERED = "recovered"
-"""The name of a token that was added by a command on a node's machine."""
+"""The name given to a token that is added by a local command on a node's machine."""
 DAMAGED = "the stored tokens are damaged; run `uring recover --admin-token` on a node's machine"
 RecordBefore: TypeAlias = Callable[[bytes, int], bytes | None]
-"""See :func:`uring.core.keyspace.history.record_before`."""
+"""Looks up a key's previous record.  See :func:`uring.core.keyspace.history.record_before`."""
 _ID = re.compile(r"[0-9a-f]{16}")
 
 
@@ -67,20 +68,20 @@ class Token(Struct, frozen=True, array_like=True):
     digest: bytes
     role: str
     prefixes: tuple[str, ...] = ()
-    """The token gives access to keys that begin with one of these; all keys if there are none."""
+    """The key prefixes that the token may access.  If empty, it may access all keys."""
     name: str = ""
     created: int = 0
-    """The revision of the keyspace when the token was added."""
+    """The keyspace revision at which the token was added."""
 
     @property
     def is_certificate(self) -> bool:
-        """Whether the clients whose certificates have this name hold the token."""
+        """Whether this token is held by clients with a certificate of this name, not a secret."""
         return self.digest == NO_SECRET
 
 
 _DECODER = msgspec.msgpack.Decoder(tuple[Token, ...])
 QUERY = Range(AUTH)
-"""Reads the key that the functions below need."""
+"""The query that reads the stored tokens.  The functions below take its result as ``found``."""
 
 
 def load(found: RangeResult, presumed: tuple[Token, ...] = ()) -> tuple[Token, ...]:
@@ -89,7 +90,7 @@ def load(found: RangeResult, presumed: tuple[Token, ...] = ()) -> tuple[Token, .
 
 
 def decode(value: bytes) -> tuple[Token, ...]:
-    """Return the tokens in the value of the key AUTH.  Raises Conflict."""
+    """Decode the value of the AUTH key.  Raise Conflict if it is damaged."""
     try:
         tokens = _DECODER.decode(value)
     except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -100,7 +101,7 @@ def decode(value: bytes) -> tuple[Token, ...]:
 
 
 def _last_valid(record: bytes | None, before: RecordBefore) -> tuple[Token, ...] | None:
-    """Return the tokens before the damaged ``record``, None if they are not known."""
+    """Search the history for the last decodable tokens.  Return None if they were compacted."""
     while record:
         item = KeyValue(AUTH, record)
         with suppress(Conflict):
@@ -121,9 +122,9 @@ def add(
     certificate: str | None = None,
     presumed: tuple[Token, ...] = (),
 ) -> Txn:
-    """Return the transaction that adds a token; the first one must be an admin's.
+    """Return the transaction that adds a token.  The first token must have the admin role.
 
-    ``certificate`` is the name in the certificate of the client that asks.
+    ``certificate`` is the name in the requesting client's certificate, if it has one.
     """
     _check(token)
     tokens = load(found, presumed)
@@ -150,16 +151,16 @@ def add(
 
 
 def added(txn: Txn) -> Token:
-    """Return the token that ``txn``, the result of :func:`add`, adds."""
+    """Return the new token in a transaction that :func:`add` built."""
     put = txn.then[0]
     assert isinstance(put, Put) and put.value is not None
     return decode(put.value)[-1]
 
 
 def recover(found: RangeResult, token: Token) -> Txn:
-    """Return the transaction that adds an admin's token whatever tokens there are.
+    """Return the transaction that adds an admin token unconditionally, to regain access.
 
-    It can be repeated, and replaces a damaged value.
+    It is safe to retry, and it overwrites a damaged value.
     """
     others = []
     with suppress(Conflict):
@@ -173,7 +174,7 @@ def add_initial(found: RangeResult, token: Token) -> Txn:
 
 
 def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> Txn:
-    """Return the transaction that removes a token, unless the others would have no admin."""
+    """Return the transaction that removes a token.  The remaining tokens must include an admin."""
     tokens = load(found, presumed)
     rest = tuple(token for token in tokens if token.id != name)
     if len(rest) == len(tokens):
@@ -187,12 +188,12 @@ def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> T
 
 
 def new_id_and_secret() -> tuple[str, str]:
-    """Return the two parts of a new token."""
+    """Generate a random ID and secret for a new token."""
     return secrets.token_hex(8), secrets.token_urlsafe(32)
 
 
 def is_id(text: str) -> bool:
-    """Tell whether ``text`` can be the ID of a token."""
+    """Return whether ``text`` has the format of a token ID."""
     return _ID.fullmatch(text) is not None
 
 
@@ -221,25 +222,25 @@ def _check(token: Token) -> None:
 @define(eq=False)
 class Access:
     revision: int = 0
-    """The revision of the key AUTH; what was derived from the tokens is valid until it changes."""
+    """The revision of the AUTH key.  Cached authorization results are valid until it changes."""
     on_change: list[Callable[[], None]] = field(factory=list)
-    """Called after each change.  They must not raise."""
+    """Callbacks that run whenever the tokens change.  They must not raise."""
     presumed: tuple[Token, ...] = field(default=(), init=False)
     """The tokens that apply until the cluster stores its first token.  See :meth:`presume`."""
     _is_current: bool = True
     _tokens: dict[str, Token] = field(factory=dict, init=False)
     _certificates: dict[str | None, Token] = field(factory=dict, init=False)
     is_damaged: bool = field(default=False, init=False)
-    """Whether the value of the key cannot be decoded."""
+    """Whether the stored tokens cannot be decoded."""
     is_locked: bool = field(default=False, init=False)
-    """Whether the tokens before that value are not known either, so that nobody has access."""
+    """Whether the tokens are damaged and no earlier value is available, so nobody has access."""
     _waiting: list[Deferred[None]] = field(factory=list, init=False)
 
     @property
     def is_current(self) -> bool:
-        """Whether there are certainly no newer tokens, because the node has the newest state.
+        """Whether the node is up to date, and therefore knows the latest tokens.
 
-        The engine sets this at every tick.
+        The engine sets this on every tick.
         """
         return self._is_current
 
@@ -252,10 +253,10 @@ class Access:
             each.callback(None)
 
     def next_update(self) -> Deferred[None]:
-        """Fire when the engine sets ``is_current`` again: a call that has failed may now succeed.
+        """Return a Deferred that fires on a later tick, when a failed call is worth retrying.
 
-        Calls that wait for a leader need no timers of their own.  If there are many, they take
-        turns.
+        This saves calls that wait for a leader from needing their own timers.  At most RETRIES_MAX
+        of the Deferreds fire each time that the engine sets ``is_current``, oldest first.
         """
         waiting: Deferred[None] = Deferred()
         self._waiting.append(waiting)
@@ -263,16 +264,16 @@ class Access:
 
     @property
     def is_open(self) -> bool:
-        """Whether there are certainly no tokens, so that everything is allowed."""
+        """Whether the cluster is known to have no tokens, so that every request is allowed."""
         return self.is_current and not self.required
 
     @property
     def required(self) -> bool:
-        """Whether there are tokens, so that each client needs one."""
+        """Whether clients must authenticate."""
         return bool(self._tokens) or self.is_locked
 
     def load(self, state: Readable, before: RecordBefore = lambda name, revision: None) -> None:
-        """Read the tokens from the state, whatever it contains."""
+        """Reload the tokens if they have changed.  If they are damaged, use the last valid ones."""
         revision = auth_revision(state)
         if revision == self.revision:
             return
@@ -292,22 +293,22 @@ class Access:
             call()
 
     def presume(self, token: Token) -> None:
-        """Require ``token`` as long as the cluster has never stored a token."""
+        """Require ``token`` until the cluster stores its first token."""
         if not self.revision:
             self.presumed = (token,)
             self._tokens = {token.id: token}
 
     def repair(self) -> Txn:
-        """Return the transaction that replaces a damaged value by the tokens that are valid."""
+        """Return the transaction that overwrites a damaged value with the tokens in effect."""
         put = Put(AUTH, msgspec.msgpack.encode(tuple(self._tokens.values())))
         return Txn((Compare(AUTH, "mod", "=", self.revision),), (put,))
 
     def knows(self, token: Token) -> bool:
-        """Tell whether ``token`` exists and has not changed."""
+        """Return whether ``token`` still exists and is unchanged."""
         return self._tokens.get(token.id) == token
 
     def find(self, text: str) -> Token | None:
-        """Return the token "ID.SECRET", None if there is no such token."""
+        """Return the token that matches ``text`` ("ID.SECRET"), or None if there is none."""
         if len(text) > TEXT_BYTES_MAX or not text.isascii():
             return None
         name, _, secret = text.partition(".")
@@ -317,10 +318,10 @@ class Access:
         return token
 
     def find_certificate(self, name: str | None) -> Token | None:
-        """Return the token of the clients whose verified certificate has this name, or None."""
+        """Return the token for a verified client certificate with this name, or None."""
         return self._certificates.get(name)
 
 
 def digest(secret: str) -> bytes:
-    """Return the hash of a secret that is stored."""
+    """Return the hash that is stored in place of ``secret``."""
     return hashlib.sha256(secret.encode()).digest()
