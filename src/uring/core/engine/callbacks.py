@@ -1,4 +1,4 @@
-"""Callbacks of requests: each is called once, with a list of answers."""
+"""Types and helpers for request callbacks.  Each is called once, with a list of results."""
 
 from __future__ import annotations
 
@@ -13,43 +13,46 @@ from uring.errors import UringError
 T = TypeVar("T")
 
 Done: TypeAlias = Callable[[Sequence[Any]], None]
-"""Is called exactly once, with one answer per command or query, in their order.  An answer may be a
-:class:`~uring.errors.UringError`."""
+"""A callback that is called exactly once, with one result for each command or query, in order.  A
+result may be a :class:`~uring.errors.UringError`."""
 
 Check: TypeAlias = Callable[[Sequence[Any]], Sequence[UringError | None]]
-"""Returns for each command or query why the present tokens forbid it, or None if they allow it.
-The engine calls it if the tokens change before a request is answered."""
+"""A function that authorizes commands or queries against the current tokens, and returns an error
+or None for each.  The engine calls it if the tokens change while a request is in flight."""
 
 
 class Retryable(list[Command]):
-    """Commands that their client can send again to another node, without an idempotency key."""
+    """Commands that a client can safely retry on another node, even without an idempotency key."""
 
 
 _log = Logger(namespace="uring.requests")
 
 
 class Forgotten(Refused, frozen=True):
-    """The answer to repeated puts whose previous values etcd has compacted in the meantime.
+    """The result of a retried put that was already applied, but whose old value etcd has compacted.
 
-    It is the error OutcomeUnknown, but for requests whose reply needs no more than ``result``.
+    If the reply must include the old value, the client gets OutcomeUnknown.  Otherwise ``result``
+    is used for the reply.
     """
 
     result: OpResult
-    """As if the keys had not existed before."""
+    """The result without old values, as if the keys had not existed before."""
 
 
 def call_back(done: Callable[..., None], *answer: Any) -> None:
-    """Call ``done``, and log any exception: it ends that request, and never the node."""
+    """Call ``done`` and log any exception, so that a failing callback cannot stop the node."""
     try:
         done(*answer)
     except Exception:
-        _log.failure("the callback of a request failed")
+        _log.failure("a request callback raised an exception")
 
 
 def with_refusals(problems: Sequence[UringError | None], done: Done) -> Done:
-    """Return a callback for the answers to all requests without a problem.
+    """Wrap ``done`` for a batch from which the rejected requests have been removed.
 
-    ``done`` gets one answer per request: its problem, or else the next answer.
+    ``problems`` has an error or None for each original request.  The returned callback takes the
+    results of the accepted requests, merges the errors back in, and calls ``done`` with the full
+    list.
     """
 
     def merge(answers: Sequence[Any]) -> None:
@@ -60,7 +63,7 @@ def with_refusals(problems: Sequence[UringError | None], done: Done) -> Done:
 
 
 def one_by_one(ask: Callable[[Sequence[T], Done], None], requests: Sequence[T], done: Done) -> None:
-    """Pass each request to ``ask`` in a list of its own; ``done`` gets all answers at the end."""
+    """Call ``ask`` separately for each request, then call ``done`` with all results in order."""
     answers: list[Any] = [None] * len(requests)
     left = len(requests)
 

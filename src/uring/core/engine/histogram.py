@@ -1,4 +1,4 @@
-"""The distribution of a measured value."""
+"""A histogram with fixed buckets, for metrics."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from attrs import define, field
 
 @define
 class Histogram:
-    """The number of values up to each of ``bounds``, and beyond the last one."""
+    """Counts values in buckets with the upper limits ``bounds``, plus one overflow bucket."""
 
     bounds: tuple[float, ...]
     counts: list[int] = field(init=False)

@@ -1,4 +1,4 @@
-"""The interface of a node for its APIs.  All calls are made in the reactor thread."""
+"""The interface that a node offers to its APIs.  Call its methods from the reactor thread."""
 
 from __future__ import annotations
 
@@ -22,68 +22,73 @@ T = TypeVar("T")
 
 @frozen
 class Position:
-    """The state of a node at one moment."""
+    """A node's identity, with its Raft term and revision at one moment."""
 
     cluster_id: bytes
-    """Empty if the node is not a member."""
+    """The cluster's ID, or empty if the node is not a member of a cluster."""
     node_id: int
     term: int
     revision: int
     oldest_revision: int
-    """The first revision whose changes are still kept."""
+    """The oldest revision that has not been compacted."""
 
 
 class BackupSource(Protocol):
     on_abort: Callable[[], None]
-    """Is called when the node gives up because the receiver reads nothing."""
+    """Called when the node aborts the backup because the receiver has stopped reading."""
 
     def next(self, done: Callable[[bytes | UringError], None]) -> None:
-        """Pass the next piece to ``done``, and an empty one after the last."""
+        """Call ``done`` with the next chunk of the backup, or with empty bytes at the end."""
 
     def end(self, problem: UringError) -> None:
-        """Pass ``problem`` to the receiver instead of the remaining pieces."""
+        """Fail the backup: the receiver gets ``problem`` instead of the remaining chunks."""
 
     def close(self) -> None:
-        """Release the backup, whether it was read to its end or not."""
+        """Release the backup's resources, whether or not it was read completely."""
 
 
 class Engine(Protocol):
-    """Everything that an API can ask of a node."""
+    """The operations that a node provides to its APIs."""
 
     access: Access
-    """The tokens."""
+    """The cluster's access tokens, as this node knows them."""
 
     measures: Measures
     """The node's metrics, to which the APIs add their own."""
 
     locks: dict[str, DeferredLock]
-    """Locks of this process, by name.  Requests that would only conflict take one of them first."""
+    """In-process locks by name.  They serialise requests that would otherwise conflict
+    and retry."""
 
     followed_queues: dict[bytes, Any]
-    """The queues of clients' locks that are watched with this engine's permissions, by folder."""
+    """The cached wait queues of clients' locks, by folder.  Each is kept up to date by a watch that
+    runs with this engine's permissions."""
 
     @property
     def is_remote(self) -> bool:
-        """Whether the state is in other processes, so that even a stale read takes a request."""
+        """Whether the state is in another process, so that even a stale read needs a round trip."""
 
     @property
     def is_member(self) -> bool:
         """Whether the node belongs to the cluster, as far as it knows."""
 
     def position(self) -> Position:
-        """Return the present term and revision of this node."""
+        """Return this node's current term and revision."""
 
     def is_current(self, elections: int = 1) -> bool:
-        """Tell whether the node's state, tokens included, was the newest one a moment ago.
+        """Return whether this node's state, including its tokens, was recently up to date.
 
-        This means: within the last ``elections`` election time-outs.
+        "Recently" means within the last ``elections`` election timeouts.
         """
 
     def catch_up(self) -> Deferred[None]:
-        """Fire when the node has applied everything committed by now.  Errback: Unavailable."""
+        """Fire once the node has applied everything committed so far, or fail with Unavailable."""
 
     def require(self, permission: Permission) -> None:
-        """Raise Unauthorized or Forbidden for requests that need more than their commands do."""
+        """Raise Unauthorized or Forbidden unless the client has ``permission``.
+
+        Use this for requests that need more permissions than their commands and queries imply.
+        """
 
     def submit(
         self,
@@ -92,93 +97,97 @@ class Engine(Protocol):
         check: Check | None = None,
         client: object = None,
     ) -> None:
-        """Propose one or more ``commands``, in this order.  They cannot be cancelled.
+        """Propose one or more ``commands``, in order.  They cannot be cancelled.
 
-        ``done`` gets each command's result, or Unavailable, Overloaded, DiskFull or OutcomeUnknown.
-        ``check`` is needed for commands of clients; the node's own need no token.  Commands
-        with the same ``client`` keep their order, also if some take so long that those of other
-        clients are let in between.  Only a request that consists of renewals keeps no order.
+        :param done: Receives each command's result, or else Unavailable, Overloaded, DiskFull or
+            OutcomeUnknown.
+        :param check: Authorizes the commands again if the tokens change.  It is required for
+            clients' commands, but not for the node's own.
+        :param client: Identifies the sender.  One client's commands are applied in order, even if
+            they are so expensive that other clients' commands run in between.  The exception is a
+            request that contains only lease renewals, which may be reordered.
         """
 
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """Read one or more ``queries``; linearizable unless ``stale``."""
+        """Run one or more ``queries``.  The reads are linearizable unless ``stale`` is true."""
 
     def stamp(self) -> int | None:
-        """Return the stamp for a call that begins now, None if stamps are ignored.
+        """Return the idempotency stamp for a new call, or None if the engine ignores stamps.
 
-        Raises Unavailable.
+        May raise Unavailable.
         """
 
     def is_finished(self, call: Call) -> bool:
-        """Tell whether this node knows that ``call`` is finished.  Raises Unavailable."""
+        """Return whether this node knows that ``call`` has finished.  May raise Unavailable."""
 
     def peek(self, query: Range) -> tuple[KeyValue, ...]:
-        """Return a few keys from this node's own state, however old.  Raises Unavailable."""
+        """Read a few keys from the local state, however stale it is.  May raise Unavailable."""
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
-        """Return the result of ``work``, which runs in a thread.  Errback: its exception."""
+        """Run ``work`` in a thread, and fire with its result or fail with its exception."""
 
     def status(self) -> dict[str, Any]:
-        """Return what GET /status shows, JSON-ready."""
+        """Return the JSON-serializable response to GET /status."""
 
     def gauges(self) -> dict[str, float]:
-        """Return the present values that only /metrics shows, by their names."""
+        """Return the current values of the gauges that appear only in /metrics, by name."""
 
     def cluster(self) -> list[dict[str, Any]]:
-        """Return every member with its last health report, JSON-ready."""
+        """Return every member with its latest health report, in JSON-serializable form."""
 
     def history(self, last: float) -> dict[str, Any]:
-        """Return the events of the cluster in the last ``last`` seconds, as this node saw them."""
+        """Return the cluster events that this node observed in the past ``last`` seconds."""
 
     def warnings(self, last: float) -> dict[str, Any]:
-        """Return the warnings and errors that this node has logged in the last ``last`` seconds."""
+        """Return the warnings and errors that this node logged in the past ``last`` seconds."""
 
     def held_since(self, lease: int, lock: bytes | None) -> tuple[float, bool]:
-        """Return for how many seconds ``lease`` has existed or, with ``lock``, has held that lock.
+        """Return how long ``lease`` has existed or, if ``lock`` is given, has held that lock.
 
-        If the second value is false, it may be longer: the node has not seen the beginning.
-        Any thread can call this.
+        The result is (seconds, is_exact).  If this node did not observe the start, the time is only
+        a lower bound.  This method is thread-safe.
         """
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
-        """Return the remaining time of ``lease`` at the leader; None if it does not measure it.
+        """Fire with the lease's remaining TTL, or with None if the leader is not tracking it.
 
-        Errback: Unavailable.
+        May fail with Unavailable.
         """
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
-        """Measure some synced writes to this node's disk: ``{"writes_ms": [...]}``."""
+        """Time a few synced writes to this node's disk.  Fire with ``{"writes_ms": [...]}``."""
 
     def members(self) -> dict[int, str]:
-        """Return id -> advertised address ("host:port") of every member, learners included."""
+        """Map each member's ID to its advertised address ("host:port").  Learners are included."""
 
     def joins(self) -> dict[int, int]:
-        """Return id -> the revision at which it joined last, of present and of former members."""
+        """Map the ID of each current or former member to the revision at which it last joined."""
 
     def begin_backup(self, stale: bool = False) -> BackupSource:
-        """Begin to read the whole state as it is now.  Raises Unavailable.
+        """Start streaming a backup of the current state.  May raise Unavailable.
 
-        With ``stale``, a cluster without tokens needs no quorum for this.
+        If ``stale`` is true and the cluster has no tokens, this works without a quorum.
         """
 
     def add_member(
         self, node_id: int, address: str | None, as_learner: bool = False, call: Call | None = None
     ) -> Deferred[None]:
-        """Add a member as a learner, which is promoted by itself as soon as it has caught up.
+        """Add a member as a learner.  It is promoted to a voter automatically once it catches up.
 
-        Fires when it was promoted, or with ``as_learner``, when it was added.  No change of the
-        members or of the leader begins when its ``call`` is finished.
+        The Deferred fires on promotion or, with ``as_learner``, as soon as the learner is added.
+        ``call`` identifies retries: if the call has already finished, no change is started.  The
+        same applies to :meth:`remove_member` and :meth:`transfer_leadership`.
         """
 
     def remove_member(
         self, node_id: int, force: bool = False, call: Call | None = None
     ) -> Deferred[None]:
-        """Remove a member; if too few live voters would be left, only with ``force``."""
+        """Remove a member.  ``force`` is required if too few live voters would remain."""
 
     def transfer_leadership(self, node_id: int, call: Call | None = None) -> Deferred[None]:
-        """Make ``node_id`` the leader; fires once it is."""
+        """Transfer leadership to ``node_id``, and fire once that node is the leader."""
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
-        """Pass changes to ``sink`` until either side ends the watch.  Raises Unavailable."""
+        """Deliver changes to ``sink`` until either side ends the watch.  May raise Unavailable."""

@@ -1,4 +1,4 @@
-"""Metrics of a node: plain numbers that cost little to update."""
+"""A node's metrics, stored as plain numbers so that they are cheap to update."""
 
 from __future__ import annotations
 
@@ -11,34 +11,34 @@ from uring.core.engine.histogram import Histogram
 from uring.core.engine.timer_activity import TimerActivities
 
 SECONDS = (1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0)
-"""Bounds of durations, from the sync of a fast disk to the time-out of a request."""
+"""Histogram buckets for durations, ranging from a fast disk sync to a request timeout."""
 SIZES = (1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024, 2048)
-"""Bounds of batch sizes."""
+"""Histogram buckets for batch sizes."""
 RECENT_SECONDS = 60.0
 
 
 class OtherCluster(Struct, frozen=True):
-    """Another cluster that has backups in a node's --backup-dir."""
+    """A different cluster whose backups were found in this node's --backup-dir."""
 
     cluster: str
-    """The first eight digits of its ID."""
+    """The first eight digits of that cluster's ID."""
     last: str
-    """The name of its newest backup."""
+    """The name of that cluster's newest backup."""
     replaced: bool
-    """Whether the node's cluster was restored or recovered after that backup."""
+    """Whether this node's cluster was restored or recovered after that backup was taken."""
 
 
 class BackupStatus(Struct, frozen=True):
-    """The state of a node's periodic backups, as /status and health reports show it."""
+    """The status of a node's periodic backups, as shown in /status and in health reports."""
 
     interval_seconds: float
     last: str | None = None
     last_taken: float | None = None
     last_bytes: int | None = None
     last_seconds: float = 0.0
-    """The duration of the last backup of this process."""
+    """The duration of the last backup that this process took."""
     problem: str | None = None
-    """Why the last attempt failed, or else that the last backup is too old."""
+    """An error message if the last attempt failed or the last backup is too old, or else None."""
     other_clusters: tuple[OtherCluster, ...] = ()
 
 
@@ -47,13 +47,13 @@ NOTHING = (0, 0.0, 0.0)
 
 @define
 class Recent:
-    """The values of the last one to two minutes, and the largest one ever."""
+    """Rolling statistics for the last one to two minutes, plus the all-time maximum."""
 
     largest: float = 0.0
     _minutes: deque[tuple[int, float, float]] = field(
         factory=lambda: deque((NOTHING, NOTHING), maxlen=2), init=False
     )
-    """The number of values, their sum and the largest one, per minute."""
+    """(count, sum, maximum) for the previous minute and the current minute."""
     _began: float = field(default=0.0, init=False)
 
     def observe(self, value: float, now: float) -> None:
@@ -66,7 +66,7 @@ class Recent:
             self.largest = value
 
     def summary(self, now: float) -> tuple[int, float, float]:
-        """Return the number of values, their mean and the largest one; all 0 without values."""
+        """Return the (count, mean, maximum) of the recent values, or zeros if there are none."""
         self._rotate(now)
         counts, totals, largest = zip(*self._minutes, strict=True)
         return sum(counts), sum(totals) / max(1, sum(counts)), max(largest)
@@ -82,16 +82,16 @@ class Recent:
 @define
 class Measures:
     log_write: Histogram = field(factory=lambda: Histogram(SECONDS))
-    """Durations of synced writes of the log."""
+    """The durations of synced writes to the Raft log."""
     recent_log_writes: Recent = field(factory=Recent)
     batch_entries: Histogram = field(factory=lambda: Histogram(SIZES))
-    """Entries per write of the log."""
+    """The number of entries in each write to the Raft log."""
     commit: Histogram = field(factory=lambda: Histogram(SECONDS))
-    """Times from the proposal of a batch of this node's clients until it is applied."""
+    """The time from proposing a batch on this node until the batch is applied."""
     apply: Histogram = field(factory=lambda: Histogram(SECONDS))
-    """Durations of transactions that apply committed entries."""
+    """The durations of the storage transactions that apply committed entries."""
     reactor_delay: Histogram = field(factory=lambda: Histogram(SECONDS))
-    """Delays of the tick, and so of everything else in the reactor thread."""
+    """How late each tick runs, which shows how long all other work in the reactor is delayed."""
     recent_delays: Recent = field(factory=Recent)
     commands: int = 0
     entries: int = 0
@@ -99,22 +99,22 @@ class Measures:
     journal_waits: int = 0
     answers: Counter[int] = field(factory=Counter)
     partitions: dict[str, tuple[int, int, int]] = field(factory=dict)
-    """For each name, the numbers of partitions, of workers, and of unserved partitions.
+    """Maps each partition set's name to its numbers of (partitions, workers, unserved partitions).
 
-    Only the leader knows them.
+    Only the leader fills this in.
     """
     partition_details: dict[str, dict[str, float]] = field(factory=dict)
-    """For each name, the values of further metrics by their names; only on the leader."""
+    """Maps each partition set's name to its other metrics, by metric name.  Only on the leader."""
     partition_moves: Counter[tuple[str, str]] = field(factory=Counter)
-    """The partitions that this node has moved as the leader, by name and reason."""
+    """The number of partitions that this node has moved as leader, by (set name, reason)."""
     partition_crashes: Counter[str] = field(factory=Counter)
     unserved_vnodes: int = 0
-    """Vnodes of the ring whose owner has ended; only on the leader."""
+    """The number of the ring's vnodes whose owner has no live process.  Only on the leader."""
     timers: TimerActivities = field(factory=TimerActivities)
     messages: int = 0
     certificates: dict[str, float] = field(factory=dict)
-    """When the files of certificates that are in use expire, in seconds since 1970."""
+    """The expiry time of each certificate file in use, as a Unix timestamp."""
     backups: int = 0
     backup_failures: int = 0
     backup: BackupStatus | None = None
-    """None if the node makes no periodic backups."""
+    """The status of periodic backups, or None if this node does not take any."""

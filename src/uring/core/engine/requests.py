@@ -1,4 +1,4 @@
-"""Commands and queries as coroutines, for code that is built on top of the keyspace."""
+"""Coroutine wrappers for the engine's callback-based commands and queries."""
 
 from __future__ import annotations
 
@@ -17,31 +17,33 @@ ATTEMPTS = 20
 
 
 async def write(engine: Engine, *commands: Command) -> Sequence[Any]:
-    """Return the results of ``commands``.  Raises the first error among them."""
+    """Submit ``commands`` and return their results.  If any of them fails, raise the
+    first error.
+    """
     answers: Deferred[Sequence[Any]] = Deferred()
     engine.submit(commands, partial(_answer, answers))
     return await answers
 
 
 async def read(engine: Engine, *queries: Query, stale: bool = False) -> Sequence[Any]:
-    """Return the answers to ``queries``, all from the same state.  Raises the first error."""
+    """Run ``queries`` against one state, and return their results or raise the first error."""
     answers: Deferred[Sequence[Any]] = Deferred()
     engine.query(queries, partial(_answer, answers), stale)
     return await answers
 
 
 async def compute(engine: Engine, work: Callable[[], T], is_large: bool) -> T:
-    """Return the result of ``work``, which runs in a thread if it ``is_large``."""
+    """Call ``work`` and return its result.  Use a thread if ``is_large`` is true."""
     return await engine.compute(work) if is_large else work()
 
 
 async def update(
     engine: Engine, query: Range, change: Callable[[RangeResult], Txn]
 ) -> tuple[Txn, TxnResult]:
-    """Commit the transaction that ``change`` computes from the keys in a range.
+    """Read a range, pass the result to ``change``, and commit the transaction that it returns.
 
-    The transaction must compare what it depends on.  If that has changed in the meantime, the keys
-    are read again.  Returns the transaction and its result.
+    The transaction must compare everything that it depends on.  If the comparisons fail because of
+    a concurrent write, the update is retried.  Return the committed transaction and its result.
     """
     for _ in range(ATTEMPTS):
         (found,) = await read(engine, query)
@@ -65,10 +67,10 @@ def _answer(answers: Deferred[Sequence[Any]], results: Sequence[Any]) -> None:
 async def until_served(
     engine: Engine, call: Callable[[], Awaitable[T]], needs_leader: bool = False
 ) -> T:
-    """Return the result of ``call``, which is retried while there is no leader, as in etcd.
+    """Return the result of ``call``, retrying it for as long as there is no leader, as etcd does.
 
-    The call may have taken effect before it is retried.  With ``needs_leader``, or if this node is
-    not a member, the first error is raised.
+    A failed attempt may still have taken effect.  If ``needs_leader`` is true, or this node is not
+    a member, raise the error instead of retrying.
     """
     while True:
         try:

@@ -1,4 +1,7 @@
-"""A node's statistics for each set of timers: totals since its start, and the last hour."""
+"""A node's statistics for each timer set: totals since startup, and a chart of the last hour.
+
+The chart is divided into *steps* of STEP_SECONDS each.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,12 @@ from uring.core.engine.histogram import Histogram
 STEP_SECONDS = 10
 KEPT_SECONDS = 3600
 CHARTED_SETS_MAX = 1000
-"""Each takes up to 23 KiB."""
+"""The maximum number of timer sets that are tracked.  Each uses up to 23 KiB of memory."""
 DELAYS = (0.01, 0.1, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0)
 
 
 class _Step(NamedTuple):
-    """The totals at the end of a step."""
+    """The cumulative totals at the end of one step of the chart."""
 
     time: float
     succeeded: float = 0
@@ -26,9 +29,9 @@ class _Step(NamedTuple):
     started: float = 0
     delays: float = 0
     longest_delay: float = 0
-    """Of this step alone."""
+    """The longest delay within this step.  Unlike the fields above, it is not cumulative."""
     backlog: float = -1
-    """Negative if it was not counted."""
+    """The number of due timers that had not started, or -1 if they were not counted."""
 
 
 _WIDTH = len(_Step._fields)
@@ -39,17 +42,17 @@ class TimerActivity:
     succeeded: int = 0
     failed: int = 0
     delays: Histogram = field(factory=lambda: Histogram(DELAYS))
-    """The seconds from the due time of each attempt to its start."""
+    """The delays in seconds between each attempt's due time and its start."""
     longest_delay: float = 0.0
-    """Since the last step has ended."""
+    """The longest delay in the current step, in seconds."""
     backlog: int | None = None
-    """The number of due timers that had not started at the last count."""
+    """The number of due timers that had not started when they were last counted."""
     _steps: array[float] = field(factory=lambda: array("d"), init=False)
-    """The fields of all steps in a row, which takes a fraction of the memory of objects."""
+    """The fields of all steps in one flat array, which uses far less memory than _Step objects."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether no attempt has started or ended in the steps that are kept, or since."""
+        """Whether no attempt has started or finished since the oldest retained step."""
         first = _Step(*self._steps[:_WIDTH]) if self._steps else _Step(0)
         now = self._totals(0)
         return now.started + now.succeeded + now.failed == (
@@ -71,7 +74,10 @@ class TimerActivity:
             self._steps[-1] = count
 
     def chart(self, began: float, now: float) -> dict[str, Any]:
-        """Return the steps, JSON-ready.  The last one has begun at ``began``, and is not over."""
+        """Return the chart as JSON-serializable data, including the current, unfinished step.
+
+        ``began`` is the time at which the current step started.
+        """
         rows = range(0, len(self._steps), _WIDTH)
         steps = [_Step(*self._steps[row : row + _WIDTH]) for row in rows] or [_Step(began)]
         steps.append(self._totals(now))
@@ -103,10 +109,10 @@ def _point(before: _Step, step: _Step) -> dict[str, Any]:
 class TimerActivities:
     sets: dict[bytes, TimerActivity] = field(factory=dict)
     step_began: float | None = None
-    """In seconds since 1970; None until the first step begins."""
+    """The Unix time at which the current step started, or None before the first step."""
 
     def add(self, name: bytes) -> TimerActivity | None:
-        """Return the activity of a set, or None if there is no room for another one."""
+        """Return a timer set's statistics, creating them if needed.  Return None at the limit."""
         if name not in self.sets and len(self.sets) < CHARTED_SETS_MAX:
             self.sets[name] = TimerActivity()
         return self.sets.get(name)
