@@ -1,5 +1,5 @@
-"""The formats of etcd's API, for the side that serves it and for the side that calls it.
+"""The wire formats of etcd's API, shared by uring's etcd server and its etcd client.
 
-Start with ``messages.py``, which lists every message.  ``encoding.py`` turns them into Protocol
-Buffers and JSON, and ``http2_frames.py`` has the frames that carry gRPC.
+Start with ``messages.py``, which defines every message.  ``encoding.py`` converts messages to and
+from Protocol Buffers and JSON.  ``http2_frames.py`` defines the HTTP/2 frames that carry gRPC.
 """

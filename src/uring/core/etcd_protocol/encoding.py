@@ -1,4 +1,4 @@
-"""Protocol Buffers and their JSON, derived from the fields of :class:`Message` classes."""
+"""Protocol Buffers and protobuf JSON codecs, derived from the fields of Message classes."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from attrs import define, frozen
 from msgspec import Meta, Struct
 
 Unsigned: TypeAlias = Annotated[int, Meta(ge=0)]
-"""An unsigned integer of 64 bits, which is a string in JSON, like every ``int``."""
+"""A protobuf uint64.  Like a plain ``int`` (int64), it is encoded as a string in JSON."""
 Unsigned32: TypeAlias = Annotated[int, Meta(ge=0, le=(1 << 32) - 1)]
-"""An unsigned integer of 32 bits, which is a number in JSON."""
+"""A protobuf uint32.  It is encoded as a number in JSON."""
 
 VARINT = 0
 FIXED64 = 1
@@ -25,8 +25,8 @@ _INT64_END = 1 << 63
 _UINT64_MASK = (1 << 64) - 1
 
 REQUEST_FIELDS_MAX = 65_536
-"""Fields in a request, at all levels.  Decoding them takes some 50 ms, and the largest request
-could have over a million."""
+"""The maximum number of fields in a request, including nested ones.  Decoding this many takes about
+50 ms.  Without the limit, a request of the maximum size could contain over a million."""
 _ENDLESS = repeat(None)
 
 M = TypeVar("M", bound="Message")
@@ -41,19 +41,20 @@ class TooManyFields(DecodingError):
 
 
 class Message(Struct, frozen=True):
-    """The base of all messages.
+    """The base class of all protobuf messages.
 
-    Fields with their default value are not sent.  A field of type ``X | None`` is a message, and a
-    ``Literal`` is an enumeration, whose values are numbered from 0.
+    Fields that have their default value are not encoded.  A field of type ``X | None`` is a nested
+    message.  A ``Literal`` field is an enum whose values are numbered from 0.
     """
 
     numbers: ClassVar[dict[str, int]] = {}
-    """The numbers of the fields that differ from their position in the class, counted from 1."""
+    """Explicit field numbers, by name.  Other fields are numbered by their position,
+    starting at 1."""
 
 
 @define(eq=False)
 class LongList:
-    """The value of a repeated field, whose elements are converted only when they are encoded."""
+    """A lazy value for a repeated field.  Its items are converted only while they are encoded."""
 
     _items: Sequence[Any]
     _convert: Callable[[Any], Any]
@@ -64,17 +65,17 @@ class LongList:
 
 @frozen
 class _Kind:
-    """The type of a single value, with its conversions."""
+    """A protobuf value type: its wire type, and its encoding and decoding functions."""
 
     wire: int
     encode: Callable[[bytes, Any], bytes]
-    """Returns the tag, which is the first argument, and the value."""
+    """Takes an encoded tag and a value, and returns the encoded field."""
     decode: Callable[[Any], Any]
     to_json: Callable[[Any], Any]
     from_json: Callable[[Any], Any] = lambda value: value
-    """Returns the form that msgspec expects."""
+    """Converts a parsed JSON value to the form that ``msgspec.convert`` expects."""
     shape: type[Message] | None = None
-    """The type of a nested message."""
+    """The message class if the value is a nested message, or else None."""
 
 
 @frozen
@@ -87,7 +88,7 @@ class Field:
     is_repeated: bool
 
 
-@lru_cache(maxsize=4096)  # most numbers occur again and again, such as the ID of the cluster
+@lru_cache(maxsize=4096)  # Most numbers recur constantly, such as the cluster ID.
 def encode_number(tag: bytes, number: int) -> bytes:
     number &= _UINT64_MASK
     parts = bytearray(tag)
@@ -145,7 +146,7 @@ def _kind(shape: Any) -> _Kind:
 
 @cache
 def fields_of(shape: type[Message]) -> dict[int, Field]:
-    """Return the fields of a message by their tags."""
+    """Return a message's fields by protobuf tag, which combines field number and wire type."""
     found = {}
     for place, field in enumerate(msgspec.structs.fields(shape)):
         number = shape.numbers.get(field.name, place + 1)
@@ -174,7 +175,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode_request(shape: type[M], data: bytes, position: int) -> M:
-    """Do the same as :func:`decode`, with a limit for the number of fields."""
+    """Like :func:`decode`, but raise TooManyFields beyond REQUEST_FIELDS_MAX fields."""
     try:
         return decode(shape, data, position, repeat(None, REQUEST_FIELDS_MAX))
     except StopIteration:
@@ -182,9 +183,10 @@ def decode_request(shape: type[M], data: bytes, position: int) -> M:
 
 
 def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None] = _ENDLESS) -> M:
-    """Return the message of type ``shape`` in ``data`` from ``position`` on.  Raises DecodingError.
+    """Decode a ``shape`` message from ``data[position:]``, or raise DecodingError.
 
-    Unknown fields are ignored, as newer clients may send them.  Each field takes one of ``steps``.
+    Unknown fields are ignored, because newer clients may send them.  Each field consumes one item
+    from ``steps``, so a finite iterator limits the number of fields.
     """
     fields = fields_of(shape)
     values = [*shape.__struct_defaults__]
@@ -205,7 +207,7 @@ def decode(shape: type[M], data: bytes, position: int = 0, steps: Iterator[None]
             position += 1
             if content >= 128:
                 content, position = _read_varint(data, position - 1)
-            if wire == BYTES:  # the number was the size
+            if wire == BYTES:  # The varint was the length of the data that follows.
                 start, position = position, position + content
                 content = data[start:position]
             elif wire != VARINT:
@@ -232,7 +234,7 @@ def _add_repeated(
     content: Any,
     steps: Iterator[None],
 ) -> None:
-    """Add ``content`` to its list.  Numbers may come one by one, or together as bytes."""
+    """Append ``content`` to a repeated field.  Numbers may arrive individually or packed."""
     field = fields.get(tag)
     packed = fields.get(tag - BYTES)
     if field is not None:
@@ -247,7 +249,7 @@ def _add_repeated(
 
 
 def _read_varint(data: bytes, position: int) -> tuple[int, int]:
-    """Return the number at ``position``, and where it ends.  Raises IndexError."""
+    """Return the varint at ``position`` and the offset after it.  Raise IndexError if truncated."""
     byte = data[position]
     if byte < 128:
         return byte, position + 1
@@ -282,7 +284,7 @@ def to_json(message: Message) -> bytes:
 
 @cache
 def _json_names(shape: type[Message]) -> dict[str, Field]:
-    """Return the fields by their names in JSON, which clients may also send in camel case."""
+    """Return a message's fields by JSON name.  Both snake_case and camelCase are accepted."""
     found = {}
     for field in fields_of(shape).values():
         first, *others = field.name.split("_")
@@ -291,7 +293,7 @@ def _json_names(shape: type[Message]) -> dict[str, Field]:
 
 
 def _to_fields(shape: type[Message], value: Any) -> Any:
-    """Return a JSON object with the field names of ``shape``, and without fields that are null."""
+    """Normalize a JSON object's keys to the field names of ``shape``.  Drop nulls and unknowns."""
     if not isinstance(value, dict):
         return value
     names = _json_names(shape)
@@ -307,14 +309,16 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
 
 
 def request_from_json(shape: type[M], data: bytes) -> M:
-    """Do the same as :func:`from_json`, with a limit for the number of fields."""
-    if data.count(b",") + data.count(b"{") > REQUEST_FIELDS_MAX:  # base64 has neither
+    """Like :func:`from_json`, but raise TooManyFields beyond REQUEST_FIELDS_MAX fields."""
+    # Estimate the field count without parsing.  Keys and values are base64, which contains neither
+    # character.
+    if data.count(b",") + data.count(b"{") > REQUEST_FIELDS_MAX:
         raise TooManyFields
     return from_json(shape, data)
 
 
 def from_json(shape: type[M], data: bytes) -> M:
-    """Return the message of type ``shape`` in ``data``.  Raises DecodingError."""
+    """Decode a ``shape`` message from JSON, or raise DecodingError."""
     try:
         return msgspec.convert(
             _to_fields(shape, msgspec.json.decode(data or b"{}")), shape, strict=False

@@ -1,4 +1,4 @@
-"""The frames of HTTP/2 (RFC 9113)."""
+"""Constants and helpers for HTTP/2 frames (RFC 9113)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
 
 class Kind(IntEnum):
-    """The types of frames."""
+    """HTTP/2 frame types."""
 
     DATA = 0
     HEADERS = 1
@@ -24,7 +24,7 @@ class Kind(IntEnum):
 
 
 class Reason(IntEnum):
-    """The error codes with which a stream or a connection ends."""
+    """HTTP/2 error codes, which are sent when a stream is reset or a connection is closed."""
 
     NO_ERROR = 0
     PROTOCOL_ERROR = 1
@@ -38,17 +38,17 @@ class Reason(IntEnum):
 
 END_STREAM = ACK = 0x1
 END_HEADERS, PADDED, WITH_PRIORITY = 0x4, 0x8, 0x20
-"""The flags of frames."""
+"""HTTP/2 frame flags."""
 
 FRAME_BYTES = 16_384
-"""The size of frames that every implementation accepts.  We neither accept nor send larger ones."""
+"""The maximum frame size that every implementation supports.  We never send or accept more."""
 HEADER_BYTES_MAX = 32 * 1024
 WINDOW_BYTES = 4 << 20
-"""The bytes that a client can send before we open its window: more than the largest message."""
+"""The flow-control window that we grant to a client.  It is larger than the largest message."""
 UPDATE_BYTES = WINDOW_BYTES // 2
-"""The bytes after which we open the window again."""
+"""The number of received bytes after which we send a WINDOW_UPDATE."""
 NUMBER_MAX = (1 << 31) - 1
-"""The highest number of a stream, and the largest window."""
+"""The maximum stream ID, and the maximum flow-control window size."""
 MAX_STREAMS = 3
 INITIAL_WINDOW = 4
 HEAD = struct.Struct(">HBBBL")
@@ -58,7 +58,7 @@ NUMBER = struct.Struct(">L")
 
 
 class Http2Error(Exception):
-    """The other side has violated the protocol, or a limit; the connection is closed."""
+    """The peer violated the protocol or exceeded a limit, so the connection must be closed."""
 
     def __init__(self, code: Reason, reason: str) -> None:
         super().__init__(reason)

@@ -1,6 +1,6 @@
-"""The messages of etcd's API: the names, types and numbers of their fields.
+"""The protobuf messages of etcd's API, with the names, types and numbers of their fields.
 
-``encoding.py`` derives their binary form and their JSON from these classes.
+``encoding.py`` derives the binary and JSON encodings from these classes.
 """
 
 from __future__ import annotations
@@ -21,10 +21,7 @@ AlarmType: TypeAlias = Literal["NONE", "NOSPACE", "CORRUPT"]
 
 
 class Code(IntEnum):
-    """The status codes of gRPC.
-
-    The status codes that etcd uses.
-    """
+    """The gRPC status codes that etcd uses."""
 
     UNKNOWN = 2
     INVALID_ARGUMENT = 3
@@ -47,7 +44,7 @@ class ResponseHeader(Message, frozen=True):
 
 
 class Response(Message, frozen=True):
-    """A response without fields of its own, and the base of all others."""
+    """A response that contains only a header.  It is also the base class of other responses."""
 
     header: ResponseHeader | None = None
 
@@ -129,7 +126,7 @@ class Compare(Message, frozen=True):
 
 
 class RequestOp(Message, frozen=True):
-    """An operation of a transaction: one of these requests."""
+    """One operation in a transaction.  Only one of the fields is set."""
 
     request_range: RangeRequest | None = None
     request_put: PutRequest | None = None
@@ -144,7 +141,7 @@ class TxnRequest(Message, frozen=True):
 
 
 class ResponseOp(Message, frozen=True):
-    """The result of an operation of a transaction: one of these responses."""
+    """The result of one operation in a transaction.  Only one of the fields is set."""
 
     response_range: RangeResponse | None = None
     response_put: PutResponse | None = None
@@ -181,7 +178,7 @@ class WatchCancelRequest(Message, frozen=True):
 
 
 class WatchRequest(Message, frozen=True):
-    """A request on a stream of watches: one of these requests."""
+    """A request on a watch stream.  Only one of the fields is set."""
 
     create_request: WatchCreateRequest | None = None
     cancel_request: WatchCancelRequest | None = None
@@ -268,7 +265,7 @@ class UnlockRequest(Message, frozen=True):
 
 
 class LeaderKey(Message, frozen=True):
-    """The key of a leader, by which later requests prove the leadership."""
+    """Identifies an election's winner, which sends it with later requests to prove leadership."""
 
     name: bytes = b""
     key: bytes = b""
@@ -395,7 +392,7 @@ class MoveLeaderRequest(Message, frozen=True):
 
 
 class RaiseRevisionRequest(Message, frozen=True):
-    """Only uring has this call."""
+    """A request to raise the revision.  This is a uring extension that etcd does not have."""
 
     revision: int = 0
 
