@@ -1,10 +1,11 @@
-"""The ways in which clients reach a node: REST, WebSocket, etcd's API and the dashboard.
+"""The client-facing APIs: REST, WebSocket, the etcd API and the dashboard.
 
-Start with ``site.py``.  All requests reach the node through ``authorization.py``, which checks
-tokens.
+Start with ``site.py``.  Every request reaches the node through
+``request_handlers/authorization.py``, which enforces token permissions.
 """
 
 import os
 
-# Autobahn reads this once, at its import: its native extension triples the message rate.
+# Enable autobahn's native extension, which triples the message rate.  Autobahn only reads this
+# variable when it is imported.
 os.environ.setdefault("AUTOBAHN_USE_NVX", "1")

@@ -1,4 +1,4 @@
-"""Authentication: finds the token of each request, and the routes with its permissions."""
+"""Authenticates each request and selects the routes that enforce its token's permissions."""
 
 from __future__ import annotations
 
@@ -28,13 +28,14 @@ PUBLIC = frozenset(
         *(b"/dashboard/" + name.encode() for name in ASSETS),
     )
 )
-"""Paths that need no token."""
+"""The paths that don't require a token."""
 
 STATUS = b"/status"
-"""Public on a node that is not a member: it cannot check tokens, but must be able to say why."""
+"""The status path.  It needs no token on a node that isn't a cluster member, because such a node
+can't verify tokens but must be able to report what is wrong."""
 
 PROBES = frozenset((b"/livez", b"/readyz"))
-"""Paths that need no certificate of the client at --http."""
+"""The health probes, which don't require a client certificate on the --http port."""
 
 _ABOUT_THE_NODE = PUBLIC | {
     STATUS,
@@ -50,9 +51,9 @@ MakeRoutes: TypeAlias = Callable[[Engine], tuple[Keys, Any]]
 
 
 def is_about_the_node(request: Any) -> bool:
-    """Tell whether every node can answer a request at any time, even without a leader.
+    """Return whether any node can serve ``request`` at any time, even without a leader.
 
-    Such requests are about the node and the members that it knows, not about keys.
+    Such requests ask about the node itself or the members it knows, rather than about keys.
     """
     is_member = request.method == b"GET" and request.path.startswith((b"/node/", b"/uring/"))
     return is_member or request.path in _ABOUT_THE_NODE
@@ -60,7 +61,7 @@ def is_about_the_node(request: Any) -> bool:
 
 @frozen(eq=False)
 class TokenRoutes:
-    """The engine with the permissions of one token, and the REST resources that use it."""
+    """The engine restricted to one token's permissions, and the REST resources built on it."""
 
     guard: Guard
     keys: Keys
@@ -69,7 +70,7 @@ class TokenRoutes:
 
 @define(eq=False)
 class Authenticator:
-    """Finds the routes for each request by its token or, without one, by its certificate."""
+    """Selects the routes for a request by its token, or else by its client certificate."""
 
     engine: Engine
     limits: Limits
@@ -78,7 +79,8 @@ class Authenticator:
     public: TokenRoutes = field(init=False)
     """Serves public paths without authentication."""
     anonymous: TokenRoutes = field(init=False)
-    """Serves requests without a token: allows everything until there is a token, then nothing."""
+    """Serves requests that have no token.  It allows everything while the cluster has no tokens,
+    and nothing once it has one."""
     _guards: TokenGuards = field(init=False)
     _by_token: dict[Token, TokenRoutes] = field(factory=dict, init=False)
 
@@ -90,7 +92,10 @@ class Authenticator:
         self.engine.access.on_change.append(self._drop_removed_tokens)
 
     def authenticate_request(self, request: Any) -> TokenRoutes:
-        """Return the routes for a request.  Raises Unauthorized, TooManyFailures, Unavailable."""
+        """Return the routes for ``request``.
+
+        Raises Unauthorized, TooManyFailures or Unavailable.
+        """
         if request.path in PUBLIC or (request.path == STATUS and not self.engine.is_member):
             return self.public
         if not self.engine.access.required:
@@ -100,7 +105,8 @@ class Authenticator:
         if not given:
             name = certificate_name(request.transport)
             routes = self.authenticate_certificate(name)
-            if routes is self.anonymous and not is_websocket:  # which can send a token later
+            # A WebSocket client may still send its token in a message after the handshake.
+            if routes is self.anonymous and not is_websocket:
                 has = "" if name is None else f"the certificate {name[:255]!r} has no role, so "
                 raise Unauthorized(f"{has}a token is required: {WHO}")
             return routes
@@ -110,25 +116,27 @@ class Authenticator:
         return self.authenticate_header(given[0].decode("latin-1"), address)
 
     def authenticate_certificate(self, name: str | None) -> TokenRoutes:
-        """Return the routes for a client without a token; see :func:`certificate_name`."""
+        """Return the routes for a client that sent no token.  See :func:`certificate_name`."""
         return self._routes_of(self._guards.for_certificate(name).token)
 
     def authenticate_header(
         self, authorization: str | None, address: str, transport: Any = None
     ) -> TokenRoutes:
-        """Return the routes for an Authorization header; raises like :meth:`authenticate`."""
+        """Return the routes for an Authorization header.  Raises like :meth:`authenticate`."""
         if authorization is None or not self.engine.access.required:
             return self.authenticate_certificate(certificate_name(transport))
         return self._routes_of(self._guards.for_header(authorization, address).token)
 
     def authenticate(self, text: str, address: str) -> TokenRoutes:
-        """Return the routes for a token.  Raises Unauthorized, TooManyFailures, Unavailable."""
+        """Return the routes for a token.  Raises Unauthorized, TooManyFailures or Unavailable."""
         return self._routes_of(self._guards.authenticate(text, address).token)
 
     def is_unknown(self, request: Any) -> bool:
-        """Tell whether a request needs a token, and has none that this node knows.
+        """Return whether ``request`` needs a token but has none that this node recognizes.
 
-        The token may have been created at another node a moment ago.  A WebSocket may send it next.
+        The token may have just been created on another node, so the caller should catch up before
+        rejecting it.  This includes a WebSocket handshake without a token, which may follow in a
+        message.
         """
         if request.path in PUBLIC or not self.engine.access.required:
             return False
@@ -136,9 +144,10 @@ class Authenticator:
         return self.keys_of(given[0], request.transport) is None
 
     def keys_of(self, authorization: bytes, transport: Any = None) -> Keys | None:
-        """Return the keys for an Authorization header or, if it is empty, for the certificate.
+        """Return the key routes for an Authorization header, or if it is empty, the certificate.
 
-        If anything is wrong with it, return None: :meth:`authenticate_request` refuses it later.
+        Return None if authentication fails for any reason.  The request then takes the regular
+        path, where :meth:`authenticate_request` rejects it.
         """
         access = self.engine.access
         if not access.is_current:
@@ -166,7 +175,7 @@ class Authenticator:
 
 
 def certificate_name(transport: Any) -> str | None:
-    """Return the name in the verified certificate of a client, None without a certificate.
+    """Return the name in the client's verified certificate, or None if it sent none.
 
     See :class:`uring.raft_node.peers.tls.ClientTls`.
     """

@@ -1,4 +1,4 @@
-"""The HTTP server: REST at the root, and the WebSocket at /uring."""
+"""The HTTP server, which serves REST at the root and the WebSocket API at /uring."""
 
 from __future__ import annotations
 
@@ -44,10 +44,10 @@ _NO_CERTIFICATE = Forbidden(
 
 
 class Root(Resource):
-    """Authenticates each request, and passes it to its resource.
+    """Authenticates each request and dispatches it to the right resource.
 
-    Single keys have a resource of their own, because klein's router takes longer than the rest of
-    such a request.
+    Single-key requests have their own resource that bypasses klein, because klein's routing would
+    take longer than the rest of the request.
     """
 
     isLeaf = True
@@ -86,21 +86,24 @@ class Root(Resource):
                 return rendered
             request.setHeader(b"Upgrade", b"websocket")
             return refuse(request, _NO_SOCKET)
-        # A leaf sees the whole path as consumed; klein wants to route it.
+        # Twisted treats the whole path as consumed by this leaf resource.  Reset it so that klein
+        # can route it.
         request.postpath = request.path.split(b"/")[1:]
         request.prepath = []
         return routes.rest.render(request)
 
     def _caught_up(self, result: Any, request: Any) -> None:
-        """Continue with a request that waited because the node did not know the newest tokens."""
+        """Resume a request that waited for the node to catch up and learn the latest tokens."""
         if request.channel is None:
             return  # the client has disconnected
         turns = request.channel.site.turns
-        if not turns.enter():  # many requests may have waited
+        # Many requests may resume together, so spread them over several reactor iterations.
+        if not turns.enter():
             turns.later(lambda: self._caught_up(result, request), True)
             return
         try:
-            # A WebSocket is opened even after an error: its client can read the node's status.
+            # Open a WebSocket even if catching up failed, so that the client can read the node's
+            # status.
             if result is None or request.path == b"/uring":
                 request.has_waited = True
                 request.render(self)
@@ -111,7 +114,7 @@ class Root(Resource):
 
 
 class UringSite(Site):
-    """A site with limits, with one timer for all time-outs, and without an access log."""
+    """A Site that enforces limits, checks all timeouts from one timer, and has no access log."""
 
     requestFactory = UringRequest
     protocol: Any = UringChannel
@@ -127,7 +130,7 @@ class UringSite(Site):
     ) -> None:
         self.clock = authenticator.clock
         super().__init__(resource, requestFactory=UringRequest, reactor=self.clock)
-        self.timeOut = None  # see _sweep
+        self.timeOut = None  # _sweep() enforces timeouts instead
         self.authenticator = authenticator
         self.keys = authenticator.anonymous.keys
         self.limits = authenticator.limits
@@ -141,9 +144,9 @@ class UringSite(Site):
         self.channels: set[UringChannel] = set()
         self.overflow = OverflowFactory(self)
         self.now: float = self.clock.seconds()
-        """The time of the last sweep, which is exact enough for long time-outs."""
+        """The time of the last sweep.  This cached time is precise enough for long timeouts."""
         self._heads: dict[int, bytes] = {}
-        """The part of a response that is the same for one second, by status."""
+        """The cached status line and common headers for each status code.  Cleared every second."""
         self._sweeping: Any = None
         self.noisy = False
 
@@ -152,12 +155,12 @@ class UringSite(Site):
 
     @property
     def is_full(self) -> bool:
-        """Whether there are as many connections as the limit allows."""
+        """Whether the connection limit has been reached."""
         served = len(self.channels) - len(self.overflow.channels) + len(self.websockets.open)
         return served >= self.limits.connections
 
     def encode(self, response: Response) -> bytes:
-        """Return the bytes of a response that leaves the connection open."""
+        """Serialize ``response`` for a keep-alive connection."""
         head = self._heads.get(response.code)
         if head is None:
             head = self._heads[response.code] = (
@@ -168,7 +171,9 @@ class UringSite(Site):
         return b"%b%b\r\n%b" % (head, b"".join(fields), response.body)
 
     def log(self, request: Any) -> None:
-        """Count a response; an access log would take a fifth of the time of a small GET."""
+        """Count the response instead of logging it, which would take a fifth of a small
+        GET's time.
+        """
         self.count(request.code)
 
     def count(self, code: int) -> None:
@@ -184,17 +189,18 @@ class UringSite(Site):
 
     def _sweep(self) -> None:
         now = self.now = self.clock.seconds()
-        self._heads.clear()  # they contain the time
+        self._heads.clear()  # The cached headers include the Date.
         self._sweeping = self.clock.callLater(SWEEP_SECONDS, self._sweep)
         for channel in list(self.channels):
             try:
                 channel.check(now, self.limits)
-            except Exception:  # the other connections must still be checked
-                _log.failure("a connection could not be checked")
+            # One failure must not prevent the other connections from being checked.
+            except Exception:
+                _log.failure("failed to check a connection for timeouts")
                 self.channels.discard(channel)
 
     def close(self) -> None:
-        """Close all connections; WebSockets get a message."""
+        """Close all connections.  WebSocket clients are sent a close frame first."""
         self.websockets.close_all()
         for channel in list(self.channels):
             if channel.transport is not None:
@@ -202,19 +208,20 @@ class UringSite(Site):
 
 
 class _ProbesChannel(UringChannel):
-    """A connection that may only ask for health, unless the client has shown a certificate."""
+    """A connection that only serves health probes unless the client presented a certificate."""
 
     @property
     def refusal(self) -> UringError | None:  # type: ignore[override]
         return _NO_CERTIFICATE if certificate_name(self.transport) is None else None
 
     def _serve_plain(self, data: bytes) -> bytes:
-        # The fast parser would pass by Root, which refuses the request.
+        # Without a certificate, skip the fast parser.  It would bypass Root, which rejects the
+        # request.
         return data if self.refusal else super()._serve_plain(data)
 
 
 class SiteFactory(Factory):
-    """Accepts connections at another port, which ``site`` counts and limits with its own."""
+    """Accepts connections on an additional port.  They count toward ``site``'s limits."""
 
     noisy = False
     channel: type[UringChannel]
@@ -237,7 +244,7 @@ class SiteFactory(Factory):
 
 
 class ProbesFactory(SiteFactory):
-    """Serves ``site`` to clients with certificates, and only health probes to the others."""
+    """Serves all of ``site`` to clients with a certificate, and only health probes to others."""
 
     channel = _ProbesChannel
 
@@ -254,9 +261,9 @@ def make_site(
 ) -> UringSite:
     """Return the site that serves ``engine``.
 
-    Clients may use the names ``allowed_hosts`` for this node, besides loopback names and the
-    address that they connected to.  Web pages of ``allowed_origins`` have the same access as pages
-    of the node itself.  ``bounds`` are shown in /metrics.
+    The Host header must be one of ``allowed_hosts``, a loopback name, or the address that the
+    client connected to.  Web pages from ``allowed_origins`` get the same access as the node's own
+    pages.  ``bounds`` are the limits to report in /metrics.
     """
     turns = FairShare(reactor) if turns is None else turns
 

@@ -1,6 +1,6 @@
-"""The dashboard: a page with its style and scripts, which are files in this folder.
+"""The dashboard: a single page whose HTML, CSS and JavaScript files are in this directory.
 
-Start with ``index.html``.  ``app.js`` loads the data, and each panel has a script of its own.
+Start with ``index.html``.  ``app.js`` loads the data, and each panel has its own script.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ POLICY = (
     b"default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; "
     b"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
-"""The page may load only its own files, and other pages cannot put it into a frame."""
+"""The Content-Security-Policy: the page may only load its own files, and can't be framed."""
 
 _TYPES = {".css": b"text/css; charset=utf-8", ".js": b"text/javascript; charset=utf-8"}
 ASSETS = {
@@ -29,7 +29,7 @@ ASSETS = {
     for suffix, kind in _TYPES.items()
     if each.name.endswith(suffix)
 }
-"""The files that the page loads, with their types."""
+"""Maps the name of each static file to its content type."""
 
 
 @cache
@@ -43,7 +43,7 @@ def wants_page(request: Request) -> bool:
 
 
 def page(request: Request, engine: Engine) -> bytes:
-    """Respond with the page; its title is the name of the cluster."""
+    """Respond with the dashboard page, using the cluster's name as the title."""
     title = escape(engine.status()["cluster_name"] or "uring").encode()
     body = _asset("index.html").replace(b"<title></title>", b"<title>%b</title>" % title)
     return _respond(request, b"text/html; charset=utf-8", body)

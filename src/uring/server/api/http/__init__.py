@@ -1,4 +1,4 @@
-"""HTTP connections: a fast parser for plain requests, and twisted.web for all others.
+"""HTTP connections: a fast parser for simple single-key requests, and twisted.web for the rest.
 
 Start with ``connection.py``.
 """

@@ -1,4 +1,8 @@
-"""A client's HTTP connection: serves plain requests itself, and passes others to twisted.web."""
+"""A client's HTTP connection.
+
+It serves plain requests (simple single-key requests, see ``fast_parser.py``) directly, and passes
+all others to twisted.web.
+"""
 
 from __future__ import annotations
 
@@ -17,39 +21,41 @@ from uring.utils.reactor.http_channel import ExtensibleChannel
 from uring.utils.reactor.sockets import unsent_bytes, write_now
 
 EAGER_BYTES = 16 * 1024
-"""The amount of data that is read during a request, to notice if the client disconnects."""
+"""The most data to buffer while a request is in progress.  The connection keeps reading up to this
+amount so that it notices if the client disconnects."""
 CHUNKED_BYTES = 1024
-"""The size of a chunked body that is parsed at a time, which takes about 2 ms."""
+"""How much of a chunked body is parsed at a time.  This amount takes about 2 ms."""
 ABORT_SECONDS = 15.0
-"""The time after which an idle connection is aborted if it could not be closed."""
+"""How long an idle connection gets to close gracefully before it is aborted."""
 
 
 class UringChannel(ExtensibleChannel):
-    """A connection with time limits for headers and bodies."""
+    """An HTTP channel with a fast path, and timeouts for receiving headers and bodies."""
 
     totalHeadersSize = MAX_LENGTH = 32 * 1024
     requestFactory = UringRequest
     began: float | None = None
-    """The time at which the first byte of the present request arrived."""
+    """When the current request's first byte arrived, or None if no request is being received."""
     idle_since = 0.0
-    """The time of the last response, to the second."""
+    """When the last response was sent, accurate to one second."""
     _unsent = 0
-    """The size of the data that was not sent yet at the last :meth:`check`."""
+    """The number of bytes that were waiting to be sent at the previous :meth:`check`."""
     refusal: UringError | None = None
-    """The answer to all requests but health probes."""
+    """If set, the error to return for every request except health probes."""
     lingering = False
     in_body = False
     site: Any
     _asking = False
-    """Whether a plain request waits for its response."""
+    """Whether a plain (fast path) request is waiting for its response."""
     _serving = False
-    """Whether received data is being parsed for plain requests."""
+    """Whether :meth:`_serve_plain` is running.  Prevents reentrant parsing."""
     _queued = False
-    """Whether the received data waits for this client's turn."""
+    """Whether parsing is postponed because the reactor iteration's time budget was spent."""
     _unread: bytes | bytearray = b""
-    """Data that is not parsed yet: it waits for a response, for its turn, or for more data."""
+    """Received data that hasn't been parsed yet, because the previous request is still in progress,
+    parsing is postponed, or the request is incomplete."""
     _needed = 0
-    """The length of ``_unread`` with which the next request is complete."""
+    """The length that ``_unread`` must reach to contain the complete next request."""
 
     def connectionMade(self) -> None:
         super().connectionMade()
@@ -64,19 +70,20 @@ class UringChannel(ExtensibleChannel):
         super().connectionLost(reason)
 
     def linger(self) -> None:
-        """Stop sending, and discard all further data (RFC 9112, 9.6).
+        """Half-close the connection and discard any further input (RFC 9112, 9.6).
 
-        If the connection was closed with unread data, the client's kernel might discard the
-        response.  :meth:`check` closes the connection if the client does not.
+        Closing a socket that has unread data could make the client's kernel discard the response.
+        :meth:`check` closes the connection if the client doesn't.
         """
         self.lingering = True
         transport: Any = self.transport
         transport.loseWriteConnection()
 
     def taken_over(self) -> None:
-        """Remove all references: the connection is now that of a WebSocket.
+        """Drop all references after the connection has been upgraded to a WebSocket.
 
-        Reference cycles of thousands of connections would cause a long garbage collection.
+        Otherwise, reference cycles from thousands of connections would cause a long garbage
+        collection pause.
         """
         self.site.channels.discard(self)
         self.requests.clear()
@@ -99,7 +106,8 @@ class UringChannel(ExtensibleChannel):
             self._unread = bytearray(data)
             self._read_little()
             return
-        if self.is_handling_request:  # twisted.web keeps the data until then
+        # Twisted.web buffers the data until it has finished the current request.
+        if self.is_handling_request:
             super().dataReceived(data)
             return
         turns = self.site.turns
@@ -112,7 +120,7 @@ class UringChannel(ExtensibleChannel):
             turns.leave()
 
     def _queue(self, data: bytes, is_new: bool) -> None:
-        """Continue with ``data`` when it is this client's turn again."""
+        """Buffer ``data``, and parse it when the scheduler next runs this client."""
         self._unread = bytearray(data)
         self._queued = True
         self._read_little()
@@ -133,9 +141,9 @@ class UringChannel(ExtensibleChannel):
         super().dataReceived(data)
 
     def _serve_plain(self, data: bytes) -> bytes:
-        """Serve the plain requests at the beginning of ``data``, and return the rest.
+        """Serve the plain requests at the start of ``data``, and return the rest for twisted.web.
 
-        If the rest has to wait, it is kept in ``_unread`` and nothing is returned.
+        If the rest can't be processed yet, buffer it in ``_unread`` and return ``b""``.
         """
         position = self._needed = 0
         self._serving = True
@@ -173,7 +181,7 @@ class UringChannel(ExtensibleChannel):
         return is_ours(host, self.site.allowed_hosts, self.getHost)
 
     def _read_little(self) -> None:
-        """Stop reading if there is enough data after the present request."""
+        """Pause reading if more than EAGER_BYTES are buffered behind the current request."""
         if (self._asking or self._queued) and len(self._unread) > EAGER_BYTES:
             self.pause_reading()
 
@@ -204,7 +212,7 @@ class UringChannel(ExtensibleChannel):
 
     def lineReceived(self, line: bytes) -> None:
         if line[:1] in (b" ", b"\t"):
-            # A folded header, which other servers might read differently (RFC 9112, 5.2).
+            # Reject folded headers, which other servers might parse differently (RFC 9112, 5.2).
             self.refuse_request()
         elif not self.requests and self.site.turns.is_over:
             rest = line + self.delimiter + self.unparsed
@@ -219,20 +227,22 @@ class UringChannel(ExtensibleChannel):
     def headerReceived(self, line: bytes) -> bool:
         try:
             return bool(super().headerReceived(line))
-        except ValueError:  # a length with too many digits
+        except ValueError:  # Content-Length has too many digits for int().
             self.refuse_request()
             return False
 
     def rawDataReceived(self, data: bytes) -> None:
-        # A chunk takes as much time as a small request, and may have only one byte.
+        # Parse chunked bodies in small slices.  Each chunk costs as much as a small request, and a
+        # client can send chunks of a single byte.
         is_chunked = self.length is None and not self.is_handling_request
         size = CHUNKED_BYTES if is_chunked else len(data)
         super().rawDataReceived(data[:size])
-        # Twisted would accept a chunk of any announced length.
+        # Twisted doesn't limit the declared size of a chunk, so check it here.
         announced = self.announced_chunk_bytes
         if announced > self.site.limits.body_bytes and not self.requests[-1].refused:
             self.requests[-1].refuse_body()
-        if self.unparsed:  # data after the body, which comes first
+        # Twisted has buffered data that follows the body.  Append to it to preserve the order.
+        if self.unparsed:
             self.unparsed += data[size:]
         elif len(data) > size:
             self.dataReceived(data[size:])
@@ -242,7 +252,7 @@ class UringChannel(ExtensibleChannel):
         super().allHeadersReceived()
 
     def finished_reading(self) -> None:
-        """End the time limits of the present request, which is complete."""
+        """Stop the header and body timeouts, because the request has been fully received."""
         self.began = None
         self.in_body = False
 
@@ -251,27 +261,29 @@ class UringChannel(ExtensibleChannel):
         super().requestDone(request)
 
     def refuse_request(self) -> None:
-        self.lingering = True  # respond only once
+        self.lingering = True  # Ignore further input, so that only one error is sent.
         transport: Any = self.transport
         transport.write(replies.last_response(BadRequest("this is not a valid HTTP/1.1 request")))
         self.loseConnection()
 
     def forceAbortClient(self) -> None:
-        # Twisted would log a line for each connection, which clients could use to fill the log.
+        # Overridden because Twisted logs every aborted connection, which would let clients flood
+        # the log.
         transport: Any = self.transport
         transport.abortConnection()
 
     # -- time ------------------------------------------------------------------------------------
 
     def check(self, now: float, limits: Limits) -> None:
-        """Close the connection if a request takes too long to arrive, or there is none for long."""
+        """Close the connection if a request is arriving too slowly or it has been idle too long."""
         if self.began is not None:
             allowed = limits.body_seconds if self.in_body else limits.header_seconds
             if now - self.began >= allowed:
                 self.forceAbortClient()
         elif not (self._asking or (self.is_handling_request and self.requests)):
             before, self._unsent = self._unsent, unsent_bytes(self.transport)
-            if self._unsent < before:  # the client reads a large response slowly
+            # A client that is slowly reading a large response isn't idle.
+            if self._unsent < before:
                 self.idle_since = now
             idle = now - self.idle_since - limits.idle_seconds
             if idle >= ABORT_SECONDS:

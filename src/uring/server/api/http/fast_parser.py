@@ -1,6 +1,6 @@
-"""A fast parser for the most common HTTP/1.1 requests: those for one key, with usual headers.
+"""A fast parser for the most common HTTP/1.1 requests: a single key, with ordinary headers.
 
-All other requests are left for twisted.web, including those that must be refused.
+Every other request is left to twisted.web, including any that must be rejected.
 """
 
 from __future__ import annotations
@@ -16,13 +16,17 @@ _FIELD = re.compile(
     rb"|content-type|authorization): *([!-~](?:[ -~]*[!-~])?)\r\n",
     re.IGNORECASE,
 )
-"""Headers that most clients send.  Values have only printable ASCII, and so no line ends."""
+"""Matches one of the headers that most clients send.  The value must be printable ASCII, so it
+can't contain a line break."""
 _LENGTH = re.compile(rb"[0-9]{1,9}")
 _HEAD_BYTES_MAX = 16 * 1024
 
 
 class PlainRequest(Struct, frozen=True, gc=False):
-    """A request.  It is complete if the data reaches ``end``, where the next one begins."""
+    """A parsed request.  ``end`` is the offset just past its body.
+
+    If ``end`` is beyond the received data, the body is still incomplete.
+    """
 
     method: bytes
     uri: bytes
@@ -32,11 +36,11 @@ class PlainRequest(Struct, frozen=True, gc=False):
 
 
 class PlainParser:
-    """Parses the plain requests of one connection.
+    """Parses the plain requests on one connection.
 
-    A plain request is a GET, POST or DELETE of /kv/... or /data/... in origin form.  It has only
-    known headers, each at most once, and a Host that names this node.  The connection is kept
-    alive, and the limits ``uri_bytes`` and ``body_bytes`` are not exceeded.
+    A plain request is a keep-alive GET, POST or DELETE for /kv/... or /data/..., in origin form.
+    It has only known headers, no duplicate headers, and a Host header that names this node.  It
+    also stays within the ``uri_bytes`` and ``body_bytes`` limits.
     """
 
     __slots__ = ("_authorization", "_body_bytes", "_headers", "_length", "_uri_bytes")
@@ -49,16 +53,16 @@ class PlainParser:
         self._authorization = b""
 
     def parse(self, data: bytes, start: int, is_ours: Callable[[str], bool]) -> PlainRequest | None:
-        """Return the request that begins at ``start``.
+        """Parse the request at offset ``start``.
 
-        Return None if it is not plain, or its headers are incomplete.  ``is_ours`` tells whether a
-        Host header names this node.
+        Return None if it isn't a plain request or its headers are incomplete.  ``is_ours`` returns
+        whether a Host header names this node.
         """
         line = _LINE.match(data, start)
         if line is None or len(line[2]) > self._uri_bytes:
             return None
         begin = line.end()
-        # Most clients send the same headers with every request.
+        # Most clients send identical headers with every request, so reuse the previous result.
         if self._headers and data.startswith(self._headers, begin):
             length = self._length
         else:
@@ -74,7 +78,10 @@ class PlainParser:
     def _fields(
         self, data: bytes, start: int, is_ours: Callable[[str], bool]
     ) -> tuple[bytes, int, bytes] | None:
-        """Return the headers with the empty line, the length of the body, and Authorization."""
+        """Return (raw headers, Content-Length, Authorization), or None if they aren't plain.
+
+        The raw headers include the terminating blank line.
+        """
         fields: dict[bytes, bytes] = {}
         position = start
         while not data.startswith(b"\r\n", position):

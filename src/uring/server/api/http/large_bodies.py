@@ -1,6 +1,6 @@
-"""Sending a large response as fast as the client reads it.
+"""Streams a large response at the pace at which the client reads it.
 
-Twisted would copy all data that waits for the socket at once, while other clients wait.
+If the body were written in one call, Twisted would copy all of it while other clients wait.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTim
 from zope.interface import implementer
 
 STALL_SECONDS = 60.0
-"""A client that reads nothing for this long is disconnected, which frees the rest of the body."""
+"""A client that reads nothing for this long is disconnected, to free the unsent body."""
 
 
 def send_pieces(request: Any, kind: bytes, pieces: Iterable[bytes], clock: IReactorTime) -> None:
@@ -33,7 +33,7 @@ class _Body:
         self.pieces = pieces
         self._clock = clock
         self._stall: IDelayedCall | None = None
-        """Is set while the client does not read."""
+        """The timer that disconnects a stalled client.  It is set only while writing is paused."""
 
     def pauseProducing(self) -> None:
         if self._stall is None and self.pieces:

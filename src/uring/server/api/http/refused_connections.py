@@ -1,6 +1,7 @@
-"""Connections beyond the limits: they learn why they are refused, and probes are still answered.
+"""Handles connections that exceed the limits: requests get an error, but health probes work.
 
-Otherwise, a node with too many clients would look dead, and be restarted.
+If these connections were simply closed, a node with too many clients would look dead and be
+restarted.
 """
 
 from __future__ import annotations
@@ -17,21 +18,22 @@ from uring.errors import Overloaded
 from uring.server.api.http.connection import UringChannel
 
 CONNECTIONS_MAX = 32
-"""Beyond this, the oldest one is closed.  They use files that the node has reserved."""
+"""The maximum number of over-limit connections, which use the node's reserved file descriptors.  A
+further connection closes the oldest one."""
 WARNING_SECONDS = 60.0
 
 _log = Logger(namespace="uring.http")
 
 
 class _OverflowChannel(UringChannel):
-    """A connection for one request."""
+    """An over-limit connection, which is closed after one request."""
 
     def checkPersistence(self, request: Any, version: bytes) -> bool:
         request.responseHeaders.setRawHeaders(b"Connection", [b"close"])
         return False
 
     def _serve_plain(self, data: bytes) -> bytes:
-        return data  # the fast parser would pass by the refusal
+        return data  # Skip the fast parser, which would bypass the refusal.
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self.site.overflow.channels.pop(self, None)
@@ -39,7 +41,7 @@ class _OverflowChannel(UringChannel):
 
 
 class OverflowFactory(Factory):
-    """Builds the connections for which ``site``, or the limit for their address, has no room."""
+    """Builds the connections that exceed the site's limit or the per-address limit."""
 
     noisy = False
 
@@ -47,7 +49,7 @@ class OverflowFactory(Factory):
         self._site = site
         self._warned = -math.inf
         self.channels: dict[_OverflowChannel, None] = {}
-        """The oldest first."""
+        """The open over-limit connections, oldest first."""
 
     def buildProtocol(self, addr: IAddress | None) -> UringChannel:
         site = self._site
@@ -63,7 +65,7 @@ class OverflowFactory(Factory):
             )
         if site.now - self._warned >= WARNING_SECONDS:
             self._warned = site.now
-            _log.warn("clients are refused: {reason}", reason=reason)
+            _log.warn("refusing clients: {reason}", reason=reason)
         if len(self.channels) >= CONNECTIONS_MAX:
             oldest = next(iter(self.channels))
             del self.channels[oldest]

@@ -1,4 +1,4 @@
-"""A request that twisted.web has parsed, with checks of its headers and limits."""
+"""Validates the headers and size of requests that twisted.web has parsed."""
 
 from __future__ import annotations
 
@@ -18,16 +18,17 @@ from uring.request_handlers.replies import Response
 METHODS = frozenset(
     (b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"QUERY")
 )
-"""Known methods; others are refused with 501."""
+"""The recognized HTTP methods.  Any other method gets a 501 response."""
 _SAFE = frozenset({b"GET", b"HEAD", b"OPTIONS"})
 CORS_HEADERS = (
     b"Content-Type, Authorization, Idempotency-Key, Idempotency-Stamp, If-Match, If-None-Match"
 )
-"""Headers that web pages of allowed origins may send."""
-# Bytes that no header may contain; autobahn takes some of them for line ends.
+"""The request headers that web pages from allowed origins may send."""
+# Control characters that are invalid in a header.  Autobahn treats some as line breaks.
 _FORBIDDEN = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _NEXT_LINE = b"\x85"
-"""Such a byte in Latin-1, but in UTF-8 a part of letters such as "Å"."""
+"""A byte that autobahn treats as a line break (NEL in Latin-1).  It can't simply be forbidden,
+because it also occurs in the UTF-8 encoding of letters such as "Å"."""
 
 _LOCAL = frozenset({"localhost", "127.0.0.1", "::1"})
 _HOST = re.compile(r"(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?", re.IGNORECASE)
@@ -43,10 +44,10 @@ def _has_control_character(value: bytes) -> bool:
 
 
 def is_ours(header: str, allowed: frozenset[str], local: Callable[[], IAddress]) -> bool:
-    """Tell whether a Host header names this node.
+    """Return whether a Host header names this node.
 
-    Valid names are those of the loopback interface, ``allowed``, and the address that the client
-    connected to, which ``local`` returns.
+    The valid hosts are the loopback names, the names in ``allowed``, and the address that the
+    client connected to, which ``local`` returns.
     """
     match = _HOST.fullmatch(header)
     if match is None:
@@ -59,23 +60,24 @@ def is_ours(header: str, allowed: frozenset[str], local: Callable[[], IAddress])
 
 
 class UringRequest(Request):
-    """A request that is checked before its body is kept."""
+    """A request that is validated before processing, and whose body is limited in size."""
 
     channel: Any  # a UringChannel; Twisted only promises an HTTPChannel
     refused = False
     authority: bytes | None = None
     allowed_origin: bytes | None = None
-    """The origin of the web page that sent the request, if --allow-origin names it."""
+    """The request's Origin header if --allow-origin lists it, or else None."""
     has_waited = False
-    """Whether the request has waited until the node caught up with the cluster."""
+    """Whether the request has already waited for the node to catch up with the cluster."""
     _held = 0
 
     def gotLength(self, length: int | None) -> None:
-        """Refuse a body that is too long before it arrives."""
+        """Reject an oversized body based on its Content-Length, before it arrives."""
         limits = self.channel.site.limits
         if length is not None and length > limits.body_bytes:
             self.refuse_body()
-        super().gotLength(0)  # keep the body in memory; Twisted would write a long one to a file
+        # Pass 0 to keep the body in memory.  Twisted would spool a large body to a temporary file.
+        super().gotLength(0)
 
     def handleContentChunk(self, data: bytes) -> None:
         if self.refused:
@@ -87,7 +89,7 @@ class UringRequest(Request):
         super().handleContentChunk(data)
 
     def refuse_body(self) -> None:
-        """Refuse the body without reading it, and close the connection."""
+        """Respond with an error without reading the body, and close the connection."""
         self.refused = True
         limit = self.channel.site.limits.body_bytes
         error = errors.TooLarge(f"the body exceeds {limit} bytes")
@@ -97,13 +99,15 @@ class UringRequest(Request):
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
         if self.refused:
-            return  # the time limit still applies, because the client may not close the connection
+            # Leave the body timeout running, in case the client never closes the connection.
+            return
         self.channel.finished_reading()
         if not path.startswith(b"/") and b"://" in path:
-            # The absolute form, meant for proxies (RFC 9112, 3.2.2).
+            # The target is in absolute form, as sent to proxies (RFC 9112, 3.2.2).
             self.authority, _, rest = path.partition(b"://")[2].partition(b"/")
             path = b"/" + rest
-        # Twisted would look for forms, which takes a quarter of the time of a POST.
+        # Remove Content-Type so that Twisted skips form parsing, which takes a quarter of a POST's
+        # time.
         self.requestHeaders.removeHeader(b"content-type")
         super().requestReceived(command, path, version)
 
@@ -123,7 +127,7 @@ class UringRequest(Request):
             super().process()
 
     def _hide_from_autobahn(self) -> None:
-        """Remove headers that autobahn would divide into lines.  Those that it needs are ASCII."""
+        """Remove headers that autobahn would split at a NEL byte.  It only needs ASCII headers."""
         for name, values in list(self.requestHeaders.getAllRawHeaders()):
             if any(_NEXT_LINE in value for value in values):
                 self.requestHeaders.removeHeader(name)
@@ -132,7 +136,7 @@ class UringRequest(Request):
         self.answer(replies.refused(error))
 
     def answer(self, response: Response) -> None:
-        """Send a whole response, unless the client has disconnected."""
+        """Send a complete response, unless the client has disconnected."""
         channel = self.channel
         if channel is None:
             return
@@ -150,7 +154,7 @@ class UringRequest(Request):
         self.finish()
 
     def _allow_origin(self) -> None:
-        """Allow the web page to read the response if --allow-origin names its origin."""
+        """Add the CORS response headers if --allow-origin lists the request's origin."""
         origins = self.requestHeaders.getRawHeaders(b"origin", [])
         if len(origins) == 1 and origins[0].decode("latin-1") in self.channel.site.allowed_origins:
             self.allowed_origin = origins[0]
@@ -158,7 +162,7 @@ class UringRequest(Request):
             self.setHeader(b"Vary", b"Origin")
 
     def _is_preflight(self) -> bool:
-        """Tell whether this is a CORS preflight request, and set the headers of its response."""
+        """Return whether this is a CORS preflight request.  If so, set the response headers."""
         has_method = self.requestHeaders.hasHeader(b"access-control-request-method")
         if self.allowed_origin is None or self.method != b"OPTIONS" or not has_method:
             return False
@@ -176,7 +180,7 @@ class UringRequest(Request):
             return errors.PathTooLong(f"the path exceeds {limits.uri_bytes} bytes")
         try:
             self.path.decode()
-        except UnicodeDecodeError:  # klein would log a traceback
+        except UnicodeDecodeError:  # Reject it here, because klein would log a traceback.
             return errors.BadRequest("the path is not UTF-8")
         for _, values in self.requestHeaders.getAllRawHeaders():
             if any(map(_has_control_character, values)):
@@ -189,7 +193,7 @@ class UringRequest(Request):
         return self._check_origin()
 
     def _check_origin(self) -> UringError | None:
-        """Refuse web pages of other origins, and names of other hosts."""
+        """Return an error for an unknown Host or a disallowed cross-origin request, else None."""
         hosts = self.requestHeaders.getRawHeaders(b"host", [])
         if len(hosts) > 1 or (not hosts and self.clientproto != b"HTTP/1.0"):
             return errors.BadRequest("send exactly one Host header")

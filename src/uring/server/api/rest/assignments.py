@@ -1,4 +1,4 @@
-"""The routes of assignments."""
+"""The REST routes for assignments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The base of all REST routes: passes requests to the engine and responds with JSON."""
+"""The base class for REST routes, which passes requests to the engine and returns JSON."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ T = TypeVar("T")
 
 @define(eq=False, slots=False)
 class Routes:
-    """The base of the classes that add routes to the one app."""
+    """The base class for groups of routes.  All subclasses register on the same ``app``."""
 
     engine: Engine
     limits: Limits
     app = RouteTable()
 
     async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:
-        """Run a request, and respond; ``status`` replaces that of a success."""
+        """Execute ``arguments`` and respond.  If given, ``status`` overrides the success status."""
         if isinstance(arguments, Task):
             outcome = await self.outcome(request, arguments)
         elif isinstance(arguments, Read):
@@ -49,7 +49,7 @@ class Routes:
         return respond(request, (status or outcome[0], *outcome[1:]))
 
     def outcome(self, request: Request, task: Task) -> Deferred[Outcome]:
-        """Return the outcome of a task, which goes on if the client disconnects."""
+        """Run ``task`` and return its outcome.  The task continues if the client disconnects."""
         if isinstance(task, ReadingTask):
             return shielded(Deferred.fromCoroutine(task.run(self.engine, is_stale(request))))
         call = parse_call(request.requestHeaders) if isinstance(task, ChangingTask) else None
@@ -66,12 +66,12 @@ def is_stale(request: Request) -> bool:
 
 
 def body(request: Any, shape: type[T]) -> T:
-    """Return the body of a request as a ``shape``.  Raises BadRequest."""
+    """Decode the request body into the type ``shape``.  Raises BadRequest."""
     return decode(request.content.read(), shape)
 
 
 def shielded(change: Deferred[T]) -> Deferred[T]:
-    """Return a Deferred with the result of ``change``; if it is cancelled, ``change`` goes on."""
+    """Return a Deferred for ``change``'s result that can be cancelled without cancelling it."""
     answer: Deferred[T] = Deferred()
     change.addBoth(answer.callback)
     return answer
@@ -91,7 +91,7 @@ def respond(request: Request, outcome: Outcome) -> bytes:
 
 
 def refuse(request: Request, error: UringError, **more: Any) -> bytes:
-    """Respond with ``error``; ``more`` is added to the problem details object."""
+    """Respond with ``error``.  ``more`` adds fields to the problem details object."""
     response = replies.refused(error, **more)
     request.setResponseCode(response.code, replies.phrase(response.code))
     for name, value in response.headers():
@@ -100,7 +100,7 @@ def refuse(request: Request, error: UringError, **more: Any) -> bytes:
 
 
 def sized(request: Request, kind: bytes, body: bytes) -> bytes:
-    """Respond with ``body``, with its type and length."""
+    """Set the Content-Type and Content-Length headers for ``body``, and return it."""
     request.setHeader(b"Content-Type", kind)
     request.setHeader(b"Content-Length", b"%d" % len(body))
     return body

@@ -1,4 +1,4 @@
-"""The routes of the cluster's members, tokens and backups."""
+"""The REST routes for cluster members, tokens and backups."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class RemovalParameters(Arguments, frozen=True):
 @implementer(IPushProducer)
 @define(eq=False)
 class BackupProducer:
-    """Writes the pieces of a backup while the client reads them."""
+    """Streams a backup to the client, at the pace at which the client reads it."""
 
     _request: Any
     _source: BackupSource
@@ -46,7 +46,7 @@ class BackupProducer:
     _written: Deferred[bytes] = field(factory=Deferred, init=False)
 
     def start(self) -> Deferred[bytes]:
-        """Start to respond; fires when everything is written, or the client has disconnected."""
+        """Start streaming.  The Deferred fires when the whole backup has been written."""
         self._source.on_abort = self._abort
         self._request.notifyFinish().addBoth(lambda result: self.stopProducing())
         self._request.registerProducer(self, True)
@@ -57,7 +57,7 @@ class BackupProducer:
         self._paused = True
 
     def resumeProducing(self) -> None:
-        """Fetch the next piece, unless one is being fetched."""
+        """Fetch the next chunk, unless a fetch is already in progress."""
         self._paused = False
         while not (self._paused or self._fetching or self._ended):
             self._fetching = True
@@ -73,7 +73,7 @@ class BackupProducer:
         if self._ended:
             return
         if isinstance(piece, UringError):
-            _log.warn("a backup ended early: {reason}", reason=str(piece))
+            _log.warn("backup download aborted: {reason}", reason=str(piece))
             self._abort()
         elif piece:
             self._request.write(piece)
@@ -86,7 +86,7 @@ class BackupProducer:
             self._written.callback(b"")
 
     def _abort(self) -> None:
-        """Abort the connection, which tells the client that the file is incomplete."""
+        """Abort the connection, so that the client knows that the backup is incomplete."""
         if not self._ended:
             self.stopProducing()
             self._request.channel.forceAbortClient()
@@ -142,7 +142,7 @@ class ClusterRoutes(Routes):
 
     @app.route("/backup", methods=["GET"])
     async def backup(self, request: Request) -> bytes:
-        # The backup contains everything that was acknowledged before the request.
+        # Catch up first, so that the backup includes every write acknowledged before this request.
         await shielded(self.engine.catch_up())
         source = self.engine.begin_backup()
         request.setHeader(b"Content-Type", replies.BYTES)

@@ -1,9 +1,11 @@
 """Conditional requests: If-Match, If-None-Match and Idempotency-Key.
 
-The ETag of a key is the revision of its last change.  ``If-Match: "17"`` allows a write only over
-that change, ``If-Match: *`` only over an existing key, and ``If-None-Match: *`` only over none (RFC
-9110, 13.1).  With an ``Idempotency-Key``, a client can repeat a request if it does not know the
-outcome.  An ``Idempotency-Stamp`` makes that safe however late a copy arrives.
+A key's ETag is the revision of its last change.  A write with ``If-Match: "17"`` only succeeds if
+the key is still at revision 17.  ``If-Match: *`` requires that the key exists, and ``If-None-Match:
+*`` that it doesn't (RFC 9110, 13.1).
+
+An ``Idempotency-Key`` lets a client retry a request whose outcome is unknown.  Adding an
+``Idempotency-Stamp`` keeps the retry safe no matter how late a duplicate arrives.
 """
 
 from __future__ import annotations
@@ -30,15 +32,15 @@ class Conditions(Struct, frozen=True):
     idempotency_key: str | None = None
     stamp: int | None = None
     lease: int = 0
-    """The lease to which the key is attached; 0 for none."""
+    """The ID of the lease to attach the key to, or 0 for none."""
 
     def command(self, op: Put | DeleteRange) -> Any:
-        """Return the command that carries out ``op`` if the key fulfils the conditions."""
+        """Return a command that executes ``op`` only if the key meets the conditions."""
         return repeatable(conditional(op, self.comparison), self.idempotency_key, self.stamp)
 
 
 def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
-    """Return the conditions in the headers of a write.  Raises BadRequest."""
+    """Parse the conditional headers of a write request.  Raises BadRequest."""
     once = _single(headers, b"idempotency-key")
     if once is not None and not 0 < len(once.encode()) <= ONCE_KEY_BYTES_MAX:
         raise BadRequest(f"an Idempotency-Key must have 1 to {ONCE_KEY_BYTES_MAX} bytes")
@@ -66,7 +68,10 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
 
 
 def parse_call(headers: Headers) -> Call | None:
-    """Return the call of a request that has a stamp.  Raises BadRequest."""
+    """Return the request's idempotency key and stamp as a Call, or None if it has no stamp.
+
+    Raises BadRequest.
+    """
     stamp = _stamp(headers)
     return None if stamp is None else call_of(_single(headers, b"idempotency-key"), stamp)
 
@@ -86,9 +91,9 @@ def _single(headers: Headers, name: bytes) -> str | None:
 
 
 def is_unchanged(headers: Headers, found: KeyValue) -> bool:
-    """Tell whether If-None-Match names the present revision of a key.
+    """Return whether If-None-Match matches the key's current revision.
 
-    The comparison is weak (RFC 9110, 13.1.2): a proxy that compresses puts W/ before an ETag.
+    This uses weak comparison (RFC 9110, 13.1.2), because a compressing proxy adds W/ to ETags.
     """
     known = headers.getRawHeaders(b"if-none-match", [])
     tags = {

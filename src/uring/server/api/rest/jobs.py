@@ -1,4 +1,4 @@
-"""The routes of schedules and timers."""
+"""The REST routes for schedules and timers."""
 
 from __future__ import annotations
 

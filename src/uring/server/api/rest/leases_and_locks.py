@@ -1,4 +1,4 @@
-"""The routes of leases, and those that list and break locks."""
+"""The REST routes for leases, and for listing and breaking locks."""
 
 from __future__ import annotations
 

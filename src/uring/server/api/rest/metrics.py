@@ -1,4 +1,4 @@
-"""GET /metrics: metrics for Prometheus.  Every series exists from the start of the node."""
+"""The Prometheus metrics at GET /metrics.  Every series exists from the moment a node starts."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
 
 ROLES = ("Leader", "Follower", "Candidate", "PreCandidate", "Learner")
 CODES = (200, 201, 400, 403, 404, 409, 412, 413, 421, 500, 503, 504, 507)
-"""Status codes that have a series from the start."""
+"""The HTTP status codes whose counters are exported even while they are still zero."""
 
 _HISTOGRAMS = {
     "log_write": ("log_write_seconds", "Time to write and sync a log batch"),
@@ -180,7 +180,7 @@ class NodeCollector(Collector):
 
 @define(eq=False)
 class JobCollector(Collector):
-    """The metrics of the answers to GET /schedules, GET /timers and GET /assignments."""
+    """Builds metrics from the results of GET /schedules, GET /timers and GET /assignments."""
 
     schedules: Sequence[Mapping[str, Any]]
     timers: Sequence[Mapping[str, Any]]
@@ -199,7 +199,9 @@ class JobCollector(Collector):
         yield from self._activities()
 
     def _activities(self) -> Iterator[core.Metric]:
-        """Only the sets in ``timers`` are shown, because the caller may read those."""
+        """Yield activity metrics, only for the timer sets in ``timers``, which the caller
+        may read.
+        """
         text = "Attempts that have succeeded or failed"
         attempts = core.CounterMetricFamily(
             "uring_timers_attempts", text, labels=["name", "outcome"]
@@ -251,7 +253,7 @@ def _buckets(histogram: Histogram) -> list[tuple[str, int]]:
 def make_registry(
     engine: Engine, counts: Callable[[], tuple[int, int]], bounds: Mapping[str, float]
 ) -> CollectorRegistry:
-    """Return the metrics of the node, its process and its garbage collector."""
+    """Return a registry with the node, process and garbage collector metrics."""
     registry = CollectorRegistry(auto_describe=False)
     registry.register(NodeCollector(engine, counts, bounds))
     ProcessCollector(registry=registry)

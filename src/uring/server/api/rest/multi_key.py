@@ -1,4 +1,4 @@
-"""The routes for several keys at once: lists of keys, lists of commands, and transactions."""
+"""The REST routes that involve several keys: listings, command batches and transactions."""
 
 from __future__ import annotations
 

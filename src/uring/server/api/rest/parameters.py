@@ -1,4 +1,4 @@
-"""Paths and query strings of REST requests, decoded strictly.  Errors are BadRequest."""
+"""Strict decoding of REST paths and query strings.  Invalid input raises BadRequest."""
 
 from __future__ import annotations
 
@@ -22,14 +22,15 @@ class ReadParameters(Struct, frozen=True):
     consistency: Consistency = "linearizable"
 
     def is_stale(self) -> bool:
-        """Tell whether the node may answer at once from its own state."""
+        """Return whether the node may respond immediately from its local, possibly stale, state."""
         return self.consistency == "stale"
 
 
 def parse_query(uri: bytes, shape: type[T], strict: bool = False) -> T:
-    """Return the query string as a ``shape``.
+    """Parse the query string into the struct type ``shape``.
 
-    Parameters that it does not have are ignored; if ``strict``, only ``consistency`` is.
+    Unknown parameters are ignored.  If ``strict`` is true, they are rejected instead, except for
+    ``consistency``.
     """
     found: dict[str, str] = {}
     known = shape.__struct_encode_fields__
@@ -47,7 +48,7 @@ def parse_query(uri: bytes, shape: type[T], strict: bool = False) -> T:
 
 
 def text_after(uri: bytes, prefix: bytes) -> str:
-    """Return the part of the path after ``prefix``, unescaped once."""
+    """Return the part of the path after ``prefix``, percent-decoded once."""
     text = _decode(unquote_to_bytes(uri.partition(b"?")[0][len(prefix) :]))
     if _CONTROL.search(text):
         raise BadRequest(
@@ -57,12 +58,15 @@ def text_after(uri: bytes, prefix: bytes) -> str:
 
 
 def name_in(request: Any) -> str:
-    """Return the second part of the path.  The one that a handler gets may still be escaped."""
+    """Return the decoded second path segment, as in ``/partitions/<name>``.
+
+    Handlers use this because the argument that klein passes them may still be percent-encoded.
+    """
     return text_after(request.path.split(b"/")[2], b"")
 
 
 def job_name_in(request: Any) -> str:
-    """Like :func:`name_in`, but the names of jobs can have control characters."""
+    """Like :func:`name_in`, but allow control characters, which job names may contain."""
     return _decode(unquote_to_bytes(request.path.split(b"/")[2]))
 
 

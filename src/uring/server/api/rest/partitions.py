@@ -1,4 +1,4 @@
-"""The routes of partitions: their state, and the actions of operators."""
+"""The REST routes for inspecting partitions and for operator actions on them."""
 
 from __future__ import annotations
 

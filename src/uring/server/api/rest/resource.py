@@ -1,4 +1,4 @@
-"""All REST routes, and the responses to errors."""
+"""Combines all REST routes into one app, and converts errors to responses."""
 
 from __future__ import annotations
 
@@ -62,12 +62,12 @@ class Rest(
     ClusterRoutes,
     Dashboard,
 ):
-    """All routes except those of single keys."""
+    """All REST routes except the single-key routes, which are in ``single_key.py``."""
 
     version: str
     counts: Callable[[], tuple[int, int]]
     bounds: Mapping[str, float]
-    """The limits for /metrics, by name."""
+    """The configured limits by name, reported in /metrics."""
     _registry: Any = field(default=None, init=False)
     app = MultiKeyRoutes.app
 
@@ -120,10 +120,15 @@ class Rest(
         return sized(request, CONTENT_TYPE, text)
 
     async def _measure(self, task: ReadingTask) -> list[dict[str, Any]]:
-        """Return the list of a task on the leader, or with etcd; a follower might have to wait."""
+        """Return the list that ``task`` reads, or an empty list if this node is a follower.
+
+        Only the leader and etcd gateways report these metrics, because a follower's read might
+        block.
+        """
         status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
-            with suppress(UringError):  # the token has prefixes, for example
+            # The read can fail, for example if the token is restricted to key prefixes.
+            with suppress(UringError):
                 _, found, _ = await task.run(self.engine, is_stale=True)
                 return list(found)
         return []

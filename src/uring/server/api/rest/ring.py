@@ -1,4 +1,4 @@
-"""The routes of the ring."""
+"""The REST routes for the ring."""
 
 from __future__ import annotations
 

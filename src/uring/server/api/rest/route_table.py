@@ -1,7 +1,7 @@
-"""The routes of the REST API, which klein serves.
+"""Collects the REST routes without importing klein until they are served.
 
-Importing klein installs Twisted's global reactor.  A program that imports a node, as with
-:mod:`uring.testing`, may still have to choose its reactor, so klein is imported only for a site.
+Importing klein installs Twisted's global reactor.  A program that imports the server, for example
+through :mod:`uring.testing`, may not have chosen its reactor yet.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 class RouteTable:
-    """Has the decorators of a Klein app.  As an attribute of an instance, it is that app."""
+    """Records routes through Klein's decorator API, and builds the Klein app on first use.
+
+    It is a descriptor: accessed through an instance, it returns the real app.
+    """
 
     def __init__(self) -> None:
         self._routes: list[tuple[str, dict[str, Any], Callable[..., Any]]] = []
@@ -43,7 +46,7 @@ class RouteTable:
         from klein import Klein
 
         app: Any = Klein()
-        app.url_map.merge_slashes = False  # keys may hold slashes, also two in a row
+        app.url_map.merge_slashes = False  # Keys may contain consecutive slashes.
         for path, options, handler in self._routes:
             app.route(path, **options)(handler)
         for kind, handler in self._error_handlers:

@@ -1,4 +1,4 @@
-"""GET /watch: a watch as server-sent events, until the client or the node ends it."""
+"""GET /watch, which streams a watch as server-sent events until either side closes it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from uring.server.api.rest.parameters import parse_query
 
 
 def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:
-    """Respond with a stream of events; the Deferred fires at its end.  Raises UringError."""
+    """Respond with an event stream.  The Deferred fires when it ends.  Raises UringError."""
     arguments = parse_query(request.uri, WatchArguments, strict=True)
     watch = _resumed(request, arguments.channel, make_watch(arguments))
     if request.method == b"HEAD":
@@ -31,21 +31,22 @@ def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:
         return b""
     stream = EventStream(request, arguments.channel, watch)
     stream.subscription = engine.watch(watch, stream)
-    # The producer also notices if the client disconnects.
+    # Registering the producer also notifies the stream when the client disconnects.
     request.registerProducer(stream, True)
     return stream.done
 
 
 def _resumed(request: Request, channel: str, watch: Watch) -> Watch:
-    """Return ``watch`` as it continues after the event that the client has seen last."""
+    """Return ``watch``, adjusted to resume after the request's Last-Event-ID if it has one."""
     last_event = request.getHeader(b"last-event-id")
     if last_event is None:
         return watch
     text = last_event.decode("latin-1")
     if not (text.isascii() and text.isdecimal() and int(text[:20]) < (1 << 63) - 1):
         raise BadRequest("Last-Event-ID must be a revision, an integer from 0")
-    # A browser reconnects and continues after the last event, instead of from the beginning.
-    # Events of the channel "uring" have no ids; there, the id is that of another stream.
+    # A reconnecting browser resumes after the last event it received, instead of starting over.
+    # Events on the "uring" channel have no IDs, so an ID sent for that channel belongs to another
+    # stream and is ignored.
     start = watch.start if channel == "uring" else int(text) + 1
     return evolve(watch, start=start, begins_with_snapshot=False)
 
@@ -53,7 +54,7 @@ def _resumed(request: Request, channel: str, watch: Watch) -> Watch:
 @implementer(IPushProducer)
 @define(eq=False)
 class EventStream:
-    """Writes the events of one subscription."""
+    """Writes one subscription's events to the HTTP response."""
 
     request: Any
     channel: str
@@ -70,8 +71,9 @@ class EventStream:
 
     def subscribed(self, revision: int) -> None:
         self.request.setHeader(b"Content-Type", b"text/event-stream")
-        self.request.setHeader(b"X-Accel-Buffering", b"no")  # nginx would hold the events back
-        # With this id, the client can resume even if the connection breaks before any event.
+        self.request.setHeader(b"X-Accel-Buffering", b"no")  # Stop nginx from buffering the events.
+        # Send the revision as an event ID, so that the client can resume even if the connection
+        # breaks before the first change.
         is_live = self.watch.start is None and not self.watch.begins_with_snapshot
         is_kept = is_live and self.channel != "uring"
         self._write("subscribed", {"revision": revision}, revision if is_kept else None)
@@ -80,7 +82,8 @@ class EventStream:
         if self._over:
             return False
         parts = []
-        # A client that resumes after an id must have all events of the revision.
+        # Put the ID only on each revision's last event.  Otherwise, a client that resumes after
+        # that ID could miss the rest of the revision.
         last = last_of_revisions(batch)
         for notification in batch:
             texts = event_texts(self.channel, notification)

@@ -1,4 +1,4 @@
-"""The routes of single keys, for requests from twisted.web and from the fast parser."""
+"""The single-key REST routes, used by both twisted.web and the fast parser."""
 
 from __future__ import annotations
 
@@ -100,10 +100,10 @@ class Keys(Resource):
         respond: Respond,
         headers: Headers | None = None,
     ) -> None:
-        """Serve a request for a path under one of PREFIXES; ``respond`` is called exactly once.
+        """Serve a request for a path under PREFIXES, and call ``respond`` exactly once.
 
-        ``method`` is one of METHODS, ``uri`` the request's target in origin form.  ``headers`` can
-        be left out if there are no conditional headers.
+        ``method`` is one of METHODS, and ``uri`` is the request target in origin form.  ``headers``
+        may be omitted if the request has no conditional headers.
         """
         try:
             is_cas = _is_cas(uri.partition(b"?")[0])
@@ -207,12 +207,17 @@ class Keys(Resource):
     def _cas(
         self, key: bytes, body: bytes, is_old: bool, conditions: Conditions, respond: Respond
     ) -> None:
-        """Compare and swap; on the old path, a missing key or an equal value is no conflict."""
+        """Perform a compare-and-swap.
+
+        On the legacy /data/ path (``is_old``), it also succeeds if the key is missing or already
+        has the new value.
+        """
         given = decode(body, CasBody)
         swap = kv.Cas(key[1:].decode(), given.store, given.check)
         command = swap.command()
         if is_old and given.check is not None:
-            # A missing key has no other value than ``check``.
+            # Negate the comparison and swap the branches. "!=" is false for a missing key, so the
+            # write also happens in that case.
             compare = replace(command.compares[0], operator="!=")
             command = Txn((compare,), command.otherwise, command.then, command.label)
 
@@ -245,19 +250,19 @@ def _present(found: KeyValue, parameters: GetParameters, headers: Headers | None
 
 
 def _failed(name: bytes, found: KeyValue | None) -> Response:
-    """Return the response if a condition does not hold, with the present revision."""
+    """Return the response for a failed precondition, including the key's current revision."""
     error, revision = failure(found)
     key = text_or_base64(name[1:])
     return replace(replies.refused(error, key=key, revision=revision), etag=revision or None)
 
 
 def _is_cas(path: bytes) -> bool:
-    """Tell whether a path is that of compare-and-swap; a key that ends so is escaped (%2Fcas)."""
+    """Return whether ``path`` is a compare-and-swap.  A key ending in /cas is escaped as %2Fcas."""
     return path.endswith(_CAS) and path[: -len(_CAS)] + b"/" not in PREFIXES
 
 
 def _parse_key(uri: bytes, is_cas: bool) -> bytes:
-    """Return the name of the key: everything after /kv/ or /data/, slashes included."""
+    """Return the key's name, which is everything after /kv/ or /data/, including slashes."""
     path = uri.partition(b"?")[0]
     prefix = b"/data/" if path.startswith(b"/data/") else b"/kv/"
     key = text_after(path[: -len(_CAS)] if is_cas else path, prefix)

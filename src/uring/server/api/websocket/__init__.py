@@ -1,4 +1,4 @@
-"""The WebSocket transport.  ``request_handlers/websocket`` handles the messages.
+"""The WebSocket transport.  The messages are handled in ``request_handlers/websocket``.
 
 Start with ``protocol.py``, which serves one connection.
 """

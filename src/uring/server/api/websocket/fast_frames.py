@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 try:
     from websockets.speedups import apply_mask
-except ImportError:  # there is no native code for this platform; this takes six times as long
+except ImportError:  # No C extension on this platform. The pure Python version is six times slower.
     from websockets.utils import apply_mask
 
 COUNT_MAX = 1 << 30
@@ -24,7 +24,7 @@ _MASKED64 = 0x80 | 127
 
 
 def text_frames(payloads: Sequence[bytes]) -> bytes:
-    """Return unmasked final text frames, as servers send them (section 5.2)."""
+    """Encode each payload as a final, unmasked (server-to-client) text frame (section 5.2)."""
     parts = []
     for payload in payloads:
         size = len(payload)
@@ -39,7 +39,7 @@ def text_frames(payloads: Sequence[bytes]) -> bytes:
 
 
 def fragment_head(size: int, is_first: bool, is_last: bool) -> bytes:
-    """Return the header of a frame with a part of a text message (section 5.4)."""
+    """Return the frame header for one fragment of a text message (section 5.4)."""
     kind = (_TEXT if is_first else 0) | (_FINAL if is_last else 0)
     if size < 126:
         return bytes((kind, size))
@@ -49,11 +49,11 @@ def fragment_head(size: int, is_first: bool, is_last: bool) -> bytes:
 def parse_text_frames(
     data: bytes, limit: int, position: int = 0, count: int = COUNT_MAX
 ) -> tuple[int, list[bytes]]:
-    """Parse up to ``count`` plain frames; return the position after them, and their texts.
+    """Parse up to ``count`` plain frames.  Return the offset after them and their payloads.
 
-    A plain frame is a complete, final, masked text frame without reserved bits.  It has at most
-    ``limit`` bytes of valid UTF-8, and its length is in the shortest form.  All other frames are
-    left for autobahn, which handles or refuses them.
+    A plain frame is a complete, final, masked text frame with no reserved bits set.  Its payload is
+    at most ``limit`` bytes of valid UTF-8, and its length uses the shortest encoding.  Parsing
+    stops at any other frame, which is left for autobahn to handle or reject.
     """
     texts: list[bytes] = []
     end = len(data)

@@ -1,6 +1,6 @@
-"""Large replies, which are encoded and sent piece by piece, as fast as the client reads.
+"""Encodes and sends large replies one fragment at a time, at the pace the client reads them.
 
-Other clients are served between the pieces, and small replies between the messages.
+Other clients are served between fragments.  This client's small replies are sent between messages.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ class LargeReplies:
     _after_message: Callable[[], None]
     _abort: Callable[[], None]
     size: int = field(default=0, init=False)
-    """The size of the values in all replies that wait."""
+    """The total size of the values in all queued replies, in bytes."""
     is_inside_message: bool = field(default=False, init=False)
-    """Whether a message was begun, so that no other one may be sent (RFC 6455, 5.4)."""
+    """Whether a fragmented message is partly sent.  No other message may be sent until it is
+    complete (RFC 6455, 5.4)."""
     waiting: deque[LargeReply] = field(factory=deque, init=False)
     _next_step: Any = field(default=None, init=False)
 
@@ -54,7 +55,7 @@ class LargeReplies:
         try:
             piece, is_last = next(self.waiting[0].pieces)
         except Exception:
-            _log.failure("a reply could not be encoded")
+            _log.failure("failed to encode a reply")
             self._abort()
             return
         head = fragment_head(len(piece), not self.is_inside_message, is_last)

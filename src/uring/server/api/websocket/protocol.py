@@ -1,4 +1,4 @@
-"""The WebSocket protocol: autobahn's, with a fast path for complete text frames."""
+"""Extends autobahn's WebSocket protocol with a fast path for complete text frames."""
 
 from __future__ import annotations
 
@@ -26,46 +26,52 @@ from uring.utils.reactor.websocket_protocol import ExtensibleProtocol
 _log = Logger(namespace="uring.websocket")
 
 SUBPROTOCOLS = ("uring.3", "uring.2")
-"""For clients that send all their calls, watches and renewals over one connection.  They are the
-same, but the newer name tells the client that this node knows stamps, and sends pongs
-while pings cannot reach it."""
+"""The subprotocols for clients that multiplex all calls, watches and lease renewals over one
+connection.  Both behave the same.  The newer name tells the client that this node supports
+idempotency stamps, and that it sends unsolicited pongs while it can't read the client's pings."""
 FLUSHES_A_TURN = 500
-"""The number of clients that are sent to in one reactor turn, which takes about 5 ms."""
+"""The maximum number of connections flushed per reactor iteration.  This many take about 5 ms."""
 TEXTS = 64
-"""The number of messages after which the turn of other clients is checked."""
+"""How many messages the fast path handles before checking whether to yield to other clients."""
 PIECE_BYTES = 1024
-"""The same in bytes for frames that autobahn parses: about 150 pings."""
+"""How many bytes autobahn parses before the connection checks whether to yield to other clients.
+This is about 150 pings."""
 LARGE_BACKLOGS = 4
-"""Large replies may be this many times the backlog: they pile up even if the client reads fast."""
+"""Queued large replies may total this many times the backlog limit.  They get more room because
+they pile up even when the client reads quickly."""
 PONG_SECONDS = 0.25
-"""The interval of pongs to a client whose pings cannot be read (RFC 6455, section 5.5.3)."""
+"""The interval between unsolicited pongs while the node can't read a client's pings (RFC 6455,
+section 5.5.3)."""
 GOING_AWAY = 1001
 POLICY = 1008
-"""Close codes of RFC 6455, section 7.4.1."""
+"""WebSocket close codes (RFC 6455, section 7.4.1)."""
 CLOSE_SECONDS = 2
-"""The time for the client's close frame.  Autobahn rounds down by up to a second."""
+"""How long to wait for the client's close frame.  Autobahn's timer may fire up to a
+second early."""
 
 
 @implementer(IPushProducer)
 class SessionProtocol(ExtensibleProtocol):
-    # Clients could fill the log with autobahn's messages, and headers contain tokens.
+    # Discard autobahn's log messages.  Clients could use them to flood the log, and they can
+    # include headers that contain tokens.
     log = Logger(namespace="uring.websocket", observer=LogPublisher())
     factory: SessionFactory
     transport: Any
     session: Session | None = None
     _is_closing_frame = False
     _aborting: Any = None
-    """The call that aborts the connection if the client does not let it end."""
+    """The timer that aborts the connection if the client keeps it from closing cleanly."""
     _unread = b""
-    """Data that arrived while it was the turn of other clients."""
+    """Received data whose parsing is postponed while other clients are served."""
     _is_queued = False
     _full = False
     _busy = False
     _allowance = 0
-    """Bytes that may still be read although the socket is full, so that renewals are served."""
+    """How many more bytes may be read while the send buffer is full.  This lets lease renewals
+    through even though the client is behind on reading replies."""
     _ponged_at = float("-inf")
     _ponging: Any = None
-    """The call that sends the next pong while the session is too busy to read."""
+    """The timer for the next unsolicited pong, set while the session is too busy to read."""
 
     def onConnect(self, request: Any) -> str | None:
         return next((each for each in SUBPROTOCOLS if each in request.protocols), None)
@@ -99,7 +105,7 @@ class SessionProtocol(ExtensibleProtocol):
             is_multiplexed=self.websocket_protocol_in_use in SUBPROTOCOLS,
         )
         factory.open.add(self)
-        # Before the upgrade, the HTTP channel was the producer.
+        # Replace the HTTP channel, which was the transport's producer before the upgrade.
         self.transport.unregisterProducer()
         self.transport.registerProducer(self, True)
 
@@ -108,13 +114,13 @@ class SessionProtocol(ExtensibleProtocol):
         try:
             header = self.http_headers.get("authorization")
             return authenticator.authenticate_header(header, peer, self.transport).guard
-        except UringError:  # the token was removed during the handshake
+        except UringError:  # The token was deleted during the handshake.
             return authenticator.anonymous.guard
 
     def sendHttpErrorResponse(
         self, code: int, reason: str, responseHeaders: list[tuple[str, str]] | None = None
     ) -> None:
-        """Refuse a handshake with a problem details object."""
+        """Reject a handshake with a problem+json response."""
         kind = error_class(None, code) or BadRequest
         headers = [f"{name}: {value}".encode() for name, value in responseHeaders or ()]
         self.sendData(replies.last_response(kind(reason), *headers))
@@ -142,7 +148,9 @@ class SessionProtocol(ExtensibleProtocol):
             self._stop_ponging()
 
     def onCloseFrame(self, code: Any, reasonRaw: bytes) -> bool | None:
-        """Answer a wrong close frame before the connection is dropped."""
+        """Handle a close frame.  If it is invalid, send our reply before dropping the
+        connection.
+        """
         self._is_closing_frame = True
         try:
             result: bool | None = super().onCloseFrame(code, reasonRaw)
@@ -166,7 +174,7 @@ class SessionProtocol(ExtensibleProtocol):
         super().onMessageFrameBegin(length)
 
     def dataReceived(self, data: bytes) -> None:
-        """Handle received data until the turn of this client is over."""
+        """Process received data until this client's time slice is used up, and queue the rest."""
         if self._full:
             self._allowance -= len(data)
             self._regulate()
@@ -185,7 +193,7 @@ class SessionProtocol(ExtensibleProtocol):
             self._queue(rest, False)
 
     def _queue(self, data: bytes, is_new: bool) -> None:
-        """Continue with ``data`` when it is this client's turn again."""
+        """Buffer ``data``, and parse it when the scheduler next runs this client."""
         self._unread = data
         self._is_queued = True
         self._regulate()
@@ -199,7 +207,10 @@ class SessionProtocol(ExtensibleProtocol):
             self.dataReceived(data)
 
     def _parse(self, data: bytes) -> bytes:
-        """Handle complete text frames, and pass other frames to autobahn.  Return the rest."""
+        """Handle complete text frames directly, and pass other frames to autobahn.
+
+        Return the data that is still unparsed when this client's time slice ends.
+        """
         session = self.session
         turns = self.factory.turns
         position = 0
@@ -229,11 +240,13 @@ class SessionProtocol(ExtensibleProtocol):
             if turns.is_over:
                 break
         if self._missing() and self.factory.clock.seconds() >= self._ponged_at + PONG_SECONDS:
-            self._pong()  # on a slow link, a ping waits for the rest of this frame
+            # On a slow link, the client's ping is stuck behind this partial frame.  Send a pong
+            # anyway, so that the client doesn't time out.
+            self._pong()
         return data[position:]
 
     def _missing(self) -> int:
-        """Return the number of missing bytes of a frame whose header was parsed."""
+        """Return how many payload bytes of a partially received frame are still to come."""
         if self.session is None or self.current_frame is None:
             return 0
         missing: int = self.current_frame.length - self.current_frame_masker.pointer()
@@ -243,7 +256,9 @@ class SessionProtocol(ExtensibleProtocol):
 
     @property
     def _is_blocked(self) -> bool:
-        """Whether small replies must wait."""
+        """Whether small replies must wait: the send buffer is full or a large one is
+        partly sent.
+        """
         return self._full or self._large.is_inside_message
 
     def _reply_large(self, large: Sequence[replies.LargeReply]) -> None:
@@ -259,14 +274,14 @@ class SessionProtocol(ExtensibleProtocol):
         self.dropConnection(abort=True)
 
     def _reply_now(self, replies: Sequence[bytes]) -> None:
-        """Send replies at once, unless earlier ones are still queued."""
+        """Send replies immediately if possible, or else queue them behind earlier ones."""
         if self._replies or self._is_blocked:
             self._reply_all(replies)
         elif self.session is not None and self.state == self.STATE_OPEN:
             write_now(self.transport, text_frames(replies))
 
     def _reply_all(self, replies: Sequence[bytes]) -> None:
-        """Queue replies; those of one reactor turn are sent with one write."""
+        """Queue replies, so that all replies from one reactor iteration go out in one write."""
         if self.session is None:
             return
         self._replies.extend(replies)
@@ -305,13 +320,13 @@ class SessionProtocol(ExtensibleProtocol):
         self._continue()
 
     def _continue(self) -> None:
-        """Send what has waited for the socket, or for the end of a large reply."""
+        """Send the replies that were blocked by a full send buffer or by a large reply."""
         self._flush()
         if self.session is not None and not self._is_blocked:
             self.session.resume()
 
     def stopProducing(self) -> None:
-        """Do nothing; onClose follows."""
+        """Do nothing. onClose() is called next and cleans up."""
 
     def _hang_up(self, reason: str) -> None:
         self._flush()
@@ -334,7 +349,9 @@ class SessionProtocol(ExtensibleProtocol):
             ponging.cancel()
 
     def _pong(self) -> None:
-        """Show that this node is alive, so that the client does not leave it for being slow."""
+        """Send an unsolicited pong, so that the client doesn't mistake a slow node for a
+        dead one.
+        """
         self._ponged_at = self.factory.clock.seconds()
         if self.session is not None and self.session.is_multiplexed and not self._full:
             self.sendPong()
@@ -347,7 +364,7 @@ class SessionProtocol(ExtensibleProtocol):
 
 
 class Flushable(Protocol):
-    """A connection whose replies are sent together."""
+    """A connection that buffers its replies and sends them in one write."""
 
     transport: Any
 
@@ -384,25 +401,25 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
             autoPingRestartOnAnyTraffic=True,
             openHandshakeTimeout=5,
             closeHandshakeTimeout=CLOSE_SECONDS,
-            failByDrop=False,  # send a close frame with the reason first
+            failByDrop=False,  # Send a close frame with the reason before dropping.
             tcpNoDelay=True,
             perMessageCompressionAccept=lambda offers: None,
-            # UringRequest has checked Host and Origin.
+            # UringRequest has already checked the Host and Origin headers.
             allowedOrigins=["*"],
             allowNullOrigin=True,
         )
 
     def flush_later(self, protocol: Flushable) -> None:
-        """Send the replies of ``protocol`` at the end of this reactor turn."""
+        """Schedule ``protocol``'s replies to be sent at the end of this reactor iteration."""
         if not self._with_replies:
             self.clock.callLater(0, self.flush)
         self._with_replies.append(protocol)
 
     def flush(self) -> None:
-        """Send the queued replies of all clients.
+        """Send every client's queued replies.
 
-        If there are thousands of clients, this takes several reactor turns, so that other requests
-        do not wait for all of them.
+        With thousands of clients, the work is spread over several reactor iterations so that it
+        doesn't delay other requests.
         """
         protocols = self._with_replies
         self._with_replies = protocols[FLUSHES_A_TURN:]
@@ -411,8 +428,9 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
         for protocol in protocols[:FLUSHES_A_TURN]:
             try:
                 protocol._flush()
-            except Exception:  # the other clients must still get theirs
-                _log.failure("replies could not be sent")
+            # One failure must not keep the other clients from getting their replies.
+            except Exception:
+                _log.failure("failed to send replies")
                 protocol.transport.abortConnection()
 
     def close_all(self) -> None:
