@@ -1,5 +1,6 @@
-"""etcd's v3 API, as gRPC and as JSON, so that etcd's clients can use uring.
+"""etcd's v3 API over gRPC and JSON, which lets etcd clients use uring.
 
-Start with ``method_table.py``, which lists all calls.  Like those of REST and WebSocket, they are
-functions of the engine.  The messages are in :mod:`uring.core.etcd_protocol`.
+Start with ``method_table.py``, which lists every RPC.  As in the REST and WebSocket APIs, each
+handler is a function that takes the engine.  The message types are in
+:mod:`uring.core.etcd_protocol`.
 """

@@ -1,8 +1,8 @@
-"""Login, and the permissions of each call.
+"""Authentication for the etcd API.
 
-uring has tokens instead of users.  A client logs in with any user name, and a token as the
-password.  It gets the same token back, and sends it with all further calls.  A client that
-sends no token has the role of its certificate.
+uring has tokens instead of users.  A client logs in with any user name and a uring token as the
+password.  It gets the same token back, and sends it with every later call.  A client that sends no
+token gets the role of its TLS certificate.
 """
 
 from __future__ import annotations
@@ -22,21 +22,24 @@ from uring.server.api.etcd.response_header import header
 
 @define(eq=False)
 class Login:
-    """Checks the tokens of the clients at one address, and finds their permissions."""
+    """Authenticates the calls from one client address and looks up their permissions."""
 
     authenticator: Authenticator
     address: str
     transport: Any = None
-    """The connection, which may have a certificate of the client."""
+    """The connection's transport, which provides the client certificate if there is one."""
 
     async def catch_up(self) -> None:
-        """Wait if this node may not know the newest tokens.  Raises Unavailable."""
+        """Wait for this node to catch up if its tokens may be stale.  Raises Unavailable."""
         engine = self.authenticator.engine
         if not engine.is_current():
             await engine.catch_up()
 
     def engine(self, token: str) -> Guard:
-        """Return the engine with the permissions of ``token``.  Raises EtcdError and UringError."""
+        """Return the engine restricted to ``token``'s permissions.
+
+        Raises EtcdError or UringError.
+        """
         if not self.authenticator.engine.access.required:
             return self.authenticator.anonymous.guard
         if token:
@@ -47,7 +50,10 @@ class Login:
         return routes.guard
 
     def authenticate(self, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
-        """Check the password, which is a token, and return it.  Raises EtcdError and UringError."""
+        """Verify the password, which is a uring token, and return it as the auth token.
+
+        Raises EtcdError or UringError.
+        """
         engine = self.authenticator.engine
         if not engine.access.required:
             raise errors.AUTH_NOT_ENABLED

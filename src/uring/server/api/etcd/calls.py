@@ -1,4 +1,4 @@
-"""The calls of etcd's API, as both gRPC and JSON need them."""
+"""Call dispatch that is shared by the gRPC and JSON transports."""
 
 from __future__ import annotations
 
@@ -19,11 +19,15 @@ from uring.server.api.etcd.ranges import LargeRange
 from uring.server.api.etcd.streams import Receiver, Stream
 
 ELECTION_SECONDS = 2.0
-"""The time for the election of a leader.  Clients that give up earlier use another node."""
+"""How long a call waits for a leader to be elected.  A client with a shorter timeout moves on to
+another node."""
 
 
 async def _catch_up(login: Login, method: Method) -> None:
-    """Wait for the newest tokens.  Those that this node knows suffice for calls about itself."""
+    """Wait until this node knows the latest tokens, unless ``method`` works without a quorum.
+
+    For calls about the node itself, the tokens that it already knows are good enough.
+    """
     engine = login.authenticator.engine
     is_local = (
         method.is_local and engine.is_member and engine.position().node_id in engine.members()
@@ -39,11 +43,11 @@ def _engine(login: Login, token: str, method: Method) -> Engine:
 async def respond(
     login: Login, token: str, method: Method, request: Any, is_waiting: Callable[[float], bool]
 ) -> Message | LargeRange:
-    """Return the response to one request.  Raises EtcdError.
+    """Execute one request and return its response.  Raises EtcdError.
 
-    If there is no leader, nothing was done, and the call is repeated for a time, because clients of
-    etcd do not repeat writes.  ``is_waiting`` tells whether the client still wants the response
-    after a number of seconds.
+    If there is no leader, the request had no effect, so it is retried for up to ELECTION_SECONDS.
+    The server has to do this because etcd clients don't retry writes.  ``is_waiting`` takes the
+    elapsed seconds and returns whether the client still wants the response.
     """
     clock = login.authenticator.clock
     began = clock.seconds()
@@ -66,7 +70,7 @@ async def respond(
 
 
 async def open_stream(login: Login, token: str, method: Method, stream: Stream) -> Receiver:
-    """Start a call whose responses do not answer single requests.  Raises EtcdError."""
+    """Start a call that streams its responses, such as Watch.  Raises EtcdError."""
     try:
         catch_up = partial(_catch_up, login, method)
         await until_served(login.authenticator.engine, catch_up, stream.needs_leader)
@@ -79,7 +83,7 @@ async def open_stream(login: Login, token: str, method: Method, stream: Stream) 
 
 
 def receive(receiver: Receiver, stream: Stream, request: Any) -> None:
-    """Pass a request to ``receiver``; an error ends the call."""
+    """Pass a request to ``receiver``.  If that raises an error, close the stream with it."""
     try:
         receiver.received(request)
     except Exception as error:

@@ -1,6 +1,6 @@
-"""etcd's service Cluster: the members, and the addresses where they serve this API.
+"""etcd's Cluster service, which manages members and lists their client URLs.
 
-Each node stores its own address in the keyspace when it starts, as etcd's members do.
+As in etcd, each node publishes its own client URL on startup.  It is stored in the keyspace.
 """
 
 from __future__ import annotations
@@ -22,14 +22,17 @@ from uring.server.api.etcd import errors
 from uring.server.api.etcd.response_header import header
 
 _URLS = SYSTEM + b"etcd/"
-"""The prefix of the keys with the URLs of the members; the ID follows."""
+"""The prefix of the keys that hold the members' client URLs.  The member ID follows it."""
 _ASSIGNED = SYSTEM + b"etcd-id/"
-"""The same for empty keys, which reserve the IDs that MemberAdd has chosen."""
+"""The prefix of the empty keys that reserve the IDs assigned by MemberAdd."""
 ID_END = 1 << 63
 
 
 def is_inherited(item: KeyValue, node_id: int, joins: Mapping[int, int]) -> bool:
-    """Tell whether a key was written before this member joined, for a former one with its ID."""
+    """Return whether ``item`` was written for a previous member that had the same ID.
+
+    That is the case if the key was last modified before the current member joined.
+    """
     return item.mod_revision <= joins.get(node_id, 0)
 
 
@@ -37,7 +40,7 @@ def _by_id(engine: Engine, prefix: bytes) -> dict[int, KeyValue]:
     named = {
         item.name.removeprefix(prefix): item for item in engine.peek(Range(prefix, after(prefix)))
     }
-    # Release 0.1.0 let clients store any key here.
+    # Skip malformed names: release 0.1.0 let clients store arbitrary keys under this prefix.
     return {int(name): item for name, item in named.items() if name.isdigit() and len(name) < 20}
 
 
@@ -51,7 +54,7 @@ def _client_urls(engine: Engine) -> dict[int, str]:
 
 
 async def publish(engine: Engine, node_id: int, url: str) -> None:
-    """Store the URL where clients reach this node, unless it is stored already."""
+    """Store this node's client URL, unless it is already stored."""
     name = b"%b%d" % (_URLS, node_id)
 
     def change(found: RangeResult) -> Txn:
@@ -64,16 +67,17 @@ async def publish(engine: Engine, node_id: int, url: str) -> None:
 
 
 async def member_list(engine: Engine, request: m.MemberListRequest) -> m.MembersResponse:
-    """Return the members; as in etcd, only a linearizable list needs a quorum."""
+    """Return the member list.  As in etcd, only a linearizable request needs a quorum."""
     if request.linearizable or engine.position().node_id not in engine.members():
         await engine.catch_up()
     return m.MembersResponse(header(engine, 0), await members(engine))
 
 
 async def members(engine: Engine) -> tuple[m.Member, ...]:
-    """Return the members that this node knows, as soon as its own URL is stored, if it can be.
+    """Return the members that this node knows about.
 
-    Clients may use only the URLs in the list from then on.
+    If this node is a member and has a leader, first wait until its own URL is published.  Clients
+    may replace their endpoints with the URLs in this list.
     """
     own_id = engine.position().node_id
     while own_id not in (urls := _client_urls(engine)):
@@ -83,7 +87,8 @@ async def members(engine: Engine) -> tuple[m.Member, ...]:
     listed = []
     for member in engine.status()["members"]:
         url = urls.get(member["id"])
-        name = f"node-{member['id']}" if url else ""  # etcd: no name means unstarted
+        # In etcd, an empty name marks a member that hasn't started yet.
+        name = f"node-{member['id']}" if url else ""
         listed.append(
             m.Member(
                 member["id"],
@@ -97,7 +102,7 @@ async def members(engine: Engine) -> tuple[m.Member, ...]:
 
 
 async def add(engine: Engine, request: m.MemberAddRequest) -> m.MemberAddResponse:
-    """Add a member, which must then be started with the ID in the response."""
+    """Add a member.  The new node must then be started with the ID from the response."""
     address = _address(request.peerURLs)
     await engine.catch_up()
     engine.require(ADMIN)
@@ -115,7 +120,8 @@ async def add(engine: Engine, request: m.MemberAddRequest) -> m.MemberAddRespons
             raise errors.PEER_URL_EXISTS from None
         present = await members(engine)
         for member in present:
-            # Another API may have been used to add a node with this ID at the same time.
+            # Check the address too, because a node with the same ID may have been added
+            # concurrently through another API.
             if (added_id, (f"http://{address}",)) == (member.ID, member.peerURLs):
                 return m.MemberAddResponse(header(engine, 0), member, present)
     raise Overloaded("the membership is changing too often; try again later")
@@ -129,7 +135,7 @@ def _unused_id(engine: Engine) -> int:
 
 
 def _address(urls: tuple[str, ...]) -> str:
-    """Return the address in the only URL.  Raises EtcdError."""
+    """Return the address from ``urls``, which must have exactly one URL.  Raises EtcdError."""
     try:
         (url,) = urls
         return check_address(urlsplit(url).netloc)
@@ -142,13 +148,16 @@ async def remove(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
         await engine.remove_member(request.ID)
     except NotFound:
         raise errors.MEMBER_NOT_FOUND from None
-    # A node that has removed itself may never apply this change.
+    # Filter out the removed member, because a node that removed itself may never apply the change.
     others = tuple(member for member in await members(engine) if member.ID != request.ID)
     return m.MembersResponse(header(engine, 0), others)
 
 
 async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.MembersResponse:
-    """Accept a new address, which is recorded when the member restarts and announces it."""
+    """Validate the request without changing anything.
+
+    A member's new address is recorded when the member restarts and announces it.
+    """
     await engine.catch_up()
     _address(request.peerURLs)
     if request.ID not in engine.members():
@@ -157,7 +166,7 @@ async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.Mem
 
 
 async def promote(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
-    """Refuse the promotion: learners are promoted as soon as they have caught up."""
+    """Always fail, because uring promotes a learner automatically once it has caught up."""
     await engine.catch_up()
     for member in engine.status()["members"]:
         if member["id"] == request.ID:

@@ -1,4 +1,4 @@
-"""The errors of etcd's API.  Its clients recognise them by code and text."""
+"""The etcd API's errors.  Clients identify them by both status code and exact message."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ HTTP_STATUS = {
     Code.UNAVAILABLE: 503,
     Code.UNAUTHENTICATED: 401,
 }
-"""The HTTP status for each code in the JSON API."""
+"""The HTTP status that the JSON API uses for each gRPC status code."""
 
 
 class EtcdError(Exception):
-    """An error that is sent to one of etcd's clients."""
+    """An error to send to an etcd client."""
 
     def __init__(self, code: Code, text: str) -> None:
         super().__init__(text)
@@ -38,10 +38,11 @@ class EtcdError(Exception):
 
 
 class KnownError(EtcdError):
-    """The base of the errors that etcd has, too.
+    """The base class for errors that etcd itself defines.
 
-    Each has a class, not only an instance.  An exception refers to all frames that it has passed,
-    with their requests, and these could never be deleted.
+    Each error is a class rather than a shared instance.  A raised exception references every frame
+    it passed through, so a shared instance would keep those frames and their requests alive
+    forever.
     """
 
     content: ClassVar[tuple[Code, str]]
@@ -113,9 +114,9 @@ _CODES: dict[type[UringError], Code] = {
 
 
 def translate(error: Exception) -> EtcdError:
-    """Return the error for the client, with the text of ``error`` if etcd has no such error.
+    """Convert ``error`` to an EtcdError, keeping its message if etcd has no equivalent.
 
-    Call this in an ``except`` block, because unexpected errors are logged with their traceback.
+    Call this from an ``except`` block, because unexpected errors are logged with their traceback.
     """
     if isinstance(error, EtcdError):
         return error
@@ -128,5 +129,5 @@ def translate(error: Exception) -> EtcdError:
             return _EXACT[kind]()
         if kind in _CODES:
             return EtcdError(_CODES[kind], str(error))
-    _log.failure("a call has failed")
+    _log.failure("an etcd API call failed")
     return EtcdError(Code.INTERNAL, "the node failed unexpectedly, and has logged the reason")

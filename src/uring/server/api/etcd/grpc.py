@@ -1,4 +1,4 @@
-"""gRPC over HTTP/2, for the calls of etcd's API."""
+"""The gRPC transport for the etcd API, on top of HTTP/2."""
 
 from __future__ import annotations
 
@@ -42,46 +42,46 @@ from uring.server.api.etcd.streams import LOST_ELECTIONS, Receiver
 _RANGE = BY_NAME[b"/etcdserverpb.KV/Range"]
 _KEEP_ALIVE = BY_NAME[b"/etcdserverpb.Lease/LeaseKeepAlive"]
 REPEATS_MAX = 64
-"""The renewals of one lease that share a response."""
+"""The maximum number of duplicate keep-alive requests for a lease that share one renewal."""
 
 
 @frozen
 class GrpcClient:
-    """The state that the calls of one connection share."""
+    """The state shared by all calls on one connection."""
 
     login: Login
     progress_seconds: float
     large_ranges: DeferredLock = field(factory=DeferredLock)
-    """Held until the client has taken the response."""
+    """Allows one large range response at a time.  Held until the client has read the response."""
 
 
 def _is_plain_get(request: RangeRequest) -> bool:
-    """Tell whether ``request`` reads one key of a client, without options."""
+    """Return whether ``request`` reads a single non-system key, with no options set."""
     return request == RangeRequest(request.key) and request.key[:1] != b"\0"
 
 
 def _is_read(response: Message) -> bool:
-    """Tell whether ``response`` has keys, and the call has changed none."""
+    """Return whether ``response`` is the result of a read-only request."""
     if isinstance(response, TxnResponse):
         return all(part.response_range is not None for part in response.responses)
     return isinstance(response, RangeResponse)
 
 
 class GrpcCall(Stream):
-    """A call by gRPC.  Implements :class:`uring.server.api.etcd.streams.Stream`."""
+    """One gRPC call.  Implements :class:`uring.server.api.etcd.streams.Stream`."""
 
     is_json = False
     _headers = HEADERS
-    """The headers of the response, until they are sent."""
+    """The response headers, or empty once they have been sent."""
     _waiting: Deferred[None] | None = None
-    """The work that is cancelled when the client disconnects."""
+    """The pending operation to cancel if the client disconnects."""
     _is_requested = False
-    """Whether a request has arrived."""
+    """Whether at least one request message has arrived."""
     _running = 0
-    """The number of requests without a response."""
+    """The number of requests that are still being processed."""
     _receiver: Receiver | None = None
     _readable: Deferred[None] | None = None
-    """Fires when the client reads again, or has gone."""
+    """Fires when the client resumes reading or disconnects."""
 
     def __init__(
         self,
@@ -97,11 +97,13 @@ class GrpcCall(Stream):
         self.needs_leader = headers.get(b"hasleader") == b"true"
         self._method = BY_NAME.get(headers.get(b":path", b""))
         self._buffer = bytearray()
-        """The received part of an incomplete message."""
+        """Received data that doesn't form a complete message yet."""
         self._renewals: dict[int, deque[int]] = {}
-        """For each lease, the value of ``connection.reads`` at each unanswered request."""
+        """The pending keep-alive requests for each lease ID.  Each entry is the value of
+        ``connection.reads`` when the request arrived."""
         self._is_opening = self._method is not None and self._method.open is not None
-        """Whether requests must wait for the receiver."""
+        """Whether the stream's receiver is still being created.  Requests are buffered
+        until then."""
         if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
             why = "this port supports only gRPC over HTTP/2; send JSON over HTTP/1.1"
             self.write(NOT_GRPC, f"{why}\n".encode(), error_trailers(EtcdError(Code.UNKNOWN, why)))
@@ -127,7 +129,7 @@ class GrpcCall(Stream):
         try:
             if not (self._buffer or self._is_opening) and len(data) == end_of_message(
                 data
-            ):  # most requests
+            ):  # The common case: exactly one complete message.
                 self._handle(data)
             else:
                 self._collect(data)
@@ -138,7 +140,7 @@ class GrpcCall(Stream):
             self.end()
 
     def _collect(self, data: bytes) -> None:
-        """Handle the messages that are complete with ``data``."""
+        """Append ``data`` to the buffer, and handle any messages that are now complete."""
         buffer = self._buffer
         connection = self.connection
         buffer += data
@@ -156,7 +158,7 @@ class GrpcCall(Stream):
             self._handle(message)
 
     def _forget(self, size: int) -> None:
-        """Remove data from the buffer."""
+        """Remove the first ``size`` bytes from the buffer."""
         self.connection.incomplete -= size
         del self._buffer[:size]
 
@@ -186,13 +188,16 @@ class GrpcCall(Stream):
         elif self._method is _KEEP_ALIVE and len(self._renewals[request.ID]) <= REPEATS_MAX:
             self._renewals[request.ID].append(self.connection.reads)
             if not is_current(LOST_ELECTIONS):
-                # Without a leader this ends the stream, while another node can still renew.
+                # If there is still no leader, this fails and closes the stream, so that the client
+                # can renew through another node in time.
                 self._start(self._login.catch_up())
         else:
             self._start(self._respond(request))
 
     def _submit(self, call: SingleCommand, request: Any) -> None:
-        """Do the same as :meth:`_respond`, in half the time."""
+        """A fast path for simple puts and deletes, which takes half the time of
+        :meth:`_respond`.
+        """
         engine = self._login.engine(self._token)
         command = call.command(request)
         self._running += 1
@@ -205,7 +210,8 @@ class GrpcCall(Stream):
         (result,) = results
         try:
             if isinstance(result, (Refused, Conflict, NoLeader)):
-                # Nothing was done.  This waits for a leader, or finds the exact reason.
+                # The command had no effect.  Retry through the slow path, which waits for a leader
+                # or determines the exact etcd error.
                 if not self.is_ended:
                     self._start(self._respond(request))
             elif isinstance(result, UringError):
@@ -218,7 +224,7 @@ class GrpcCall(Stream):
         self.connection.flush_if_idle()
 
     def _get(self, request: RangeRequest) -> None:
-        """Do the same as :meth:`_respond`, in a third of the time."""
+        """A fast path for single-key reads, which takes a third of the time of :meth:`_respond`."""
         engine = self._login.engine(self._token)
         query = Range(*bounds(request.key, b""))
         self._running += 1
@@ -233,7 +239,9 @@ class GrpcCall(Stream):
                 self._write(encode_found(engine, result), OK)
             elif isinstance(result, UringError) and not isinstance(result, NoLeader):
                 raise result
-            elif not self.is_ended:  # this waits for a leader, or finds the exact reason
+            # Retry through the slow path, which waits for a leader or determines the exact etcd
+            # error.
+            elif not self.is_ended:
                 self._start(self._respond(request))
         except Exception as error:
             self.end(translate(error))
@@ -249,15 +257,17 @@ class GrpcCall(Stream):
             self._run(None, work)
 
     def _run(self, result: object, work: Coroutine[Any, Any, None]) -> None:
-        """Continue ``work`` until it waits for a Deferred, or ends.
+        """Run the coroutine ``work`` until it awaits a Deferred or finishes.
 
-        This takes half as long as Deferred.fromCoroutine(), but the work cannot be cancelled.
+        This takes half as long as Deferred.fromCoroutine(), but ``work`` can't be cancelled.
         """
         try:
             if isinstance(result, Failure):
                 waiting = result.throwExceptionIntoGenerator(work)
             else:
-                waiting = work.send(None)  # the coroutine gets the result from the Deferred itself
+                # No need to send the result: the coroutine reads it from the Deferred that it
+                # awaited.
+                waiting = work.send(None)
         except StopIteration:
             self._finished(None)
         except Exception as error:
@@ -273,10 +283,11 @@ class GrpcCall(Stream):
             self.end()
 
     async def _keep_alive(self, request: Any) -> None:
-        """Renew a lease.  One renewal answers all requests that have arrived before it began.
+        """Renew a lease, using one renewal for all requests that arrived before it started.
 
-        etcd's client repeats a renewal twice a second until it is answered.  After a fail-over,
-        the repetitions of a large fleet would delay the answers further and further.
+        etcd's client resends a keep-alive twice a second until it gets a response.  After a
+        failover, processing each of a large fleet's duplicates separately would make the backlog
+        grow without end.
         """
         waiting = self._renewals[request.ID] = deque([self.connection.reads])
         while waiting and not self.is_ended:
@@ -300,7 +311,8 @@ class GrpcCall(Stream):
                 await self._send_range(response)
                 return
             pieces = await self._encode(response)
-            if _is_read(response):  # others have taken effect
+            # Only a read may be rejected at this point, because a write has already taken effect.
+            if _is_read(response):
                 self._check_unsent()
         except EtcdError as error:
             self.end(error)
@@ -311,7 +323,7 @@ class GrpcCall(Stream):
         if self._client.large_ranges.locked:
             large.first = None
         async with self._client.large_ranges:
-            with suppress(CancelledError):  # the client has gone
+            with suppress(CancelledError):  # The client has disconnected.
                 pieces = await self._encode(await large.read(lambda: not self.is_ended))
                 await self._send_pieces(pieces, OK, is_paced=True)
 
@@ -323,7 +335,11 @@ class GrpcCall(Stream):
     async def _send_pieces(
         self, pieces: list[bytes], trailers: bytes, is_paced: bool = False
     ) -> None:
-        """Send a message.  A paced one does not count as unsent, and ends when it was taken."""
+        """Send one message that consists of ``pieces``.
+
+        With ``is_paced``, wait for the client to read each piece before writing the next.  The rest
+        of the message then doesn't count toward the connection's unsent bytes.
+        """
         headers, self._headers = self._headers, b""
         pieces[0] = b"\0%b%b" % (sum(map(len, pieces)).to_bytes(4), pieces[0])
         pieces.reverse()
@@ -333,18 +349,23 @@ class GrpcCall(Stream):
             if self.full and is_paced:
                 self._readable = Deferred()
                 await self._readable
-            elif not self.full:  # otherwise the next piece only joins a queue
+            # Yield to other clients.  If the stream is full, the next piece is only queued, so
+            # there is no need to.
+            elif not self.full:
                 await deferLater(self._login.authenticator.clock, 0)
         self.write(headers, pieces[0], trailers)
 
     def _check_unsent(self) -> None:
-        """Raise an error if the client reads too slowly.  One large response is always allowed."""
+        """Raise an error if the client is too far behind in reading its responses.
+
+        The limit always leaves room for one large response.
+        """
         connection = self.connection
         if connection.unsent > connection.limits.backlog_bytes + RANGE_BYTES_MAX:
             raise TOO_MANY_REQUESTS
 
     def _is_waiting(self, waited: float) -> bool:
-        """Tell whether the client wants a response ``waited`` seconds after its request."""
+        """Return whether the client still wants a response ``waited`` seconds after its request."""
         return not self.is_ended and waited < timeout_seconds(
             self._metadata.get(b"grpc-timeout", b"")
         )
@@ -358,7 +379,7 @@ class GrpcCall(Stream):
         else:
             self._is_opening = False
             self._waiting = None
-            self.received(b"")  # handle the requests that have come meanwhile
+            self.received(b"")  # Handle the requests that were buffered in the meantime.
 
     # -- responses -------------------------------------------------------------------------------
 
@@ -384,7 +405,8 @@ class GrpcCall(Stream):
     def end(self, error: EtcdError | None = None) -> None:
         headers, self._headers = self._headers, b""
         self._forget(len(self._buffer))
-        # Without a message, the headers and the trailers are one block.
+        # If no message was sent, the headers and trailers go out as one block (a trailers-only
+        # response).
         self.write(b"", b"", headers + (OK if error is None else error_trailers(error)))
 
     def resumed(self) -> None:

@@ -1,4 +1,4 @@
-"""gRPC's wire format: headers, trailers, and the prefix and compression of messages."""
+"""gRPC's wire format: headers, trailers, message prefixes and compression."""
 
 from __future__ import annotations
 
@@ -12,26 +12,26 @@ from uring.core.etcd_protocol.messages import Code
 from uring.server.api.etcd.errors import TOO_LARGE, EtcdError
 
 PREFIX_BYTES = 5
-"""The size of the prefix of a message: one byte for its compression, and four for its length."""
+"""The size of a message's prefix: a one-byte compression flag and a four-byte length."""
 _UNITS = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
-"""The units of the header grpc-timeout in seconds."""
+"""The length in seconds of each unit that the grpc-timeout header may use."""
 _WINDOW_BITS = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
 
 
 def end_of_message(data: bytes | bytearray) -> int:
-    """Return the size of the message at the beginning of ``data``, with its prefix."""
+    """Return the size of the first message in ``data``, including its prefix."""
     return PREFIX_BYTES + int.from_bytes(data[1:PREFIX_BYTES])
 
 
 def timeout_seconds(timeout: bytes) -> float:
-    """Return the value of the header grpc-timeout, which may be missing."""
+    """Convert a grpc-timeout header to seconds.  A missing or invalid one means no timeout."""
     if not timeout[:-1].isdigit():
         return math.inf
     return int(timeout[:-1]) * _UNITS.get(timeout[-1:], math.inf)
 
 
 def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
-    """Return a compressed message as if it had been sent plainly.  Raises EtcdError."""
+    """Return the uncompressed form of ``message``, with a new prefix.  Raises EtcdError."""
     if encoding not in _WINDOW_BITS:
         raise EtcdError(Code.UNIMPLEMENTED, "only gzip and deflate are supported for compression")
     decompressor = zlib.decompressobj(_WINDOW_BITS[encoding])
@@ -47,14 +47,14 @@ def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
 
 
 def _literal(name: bytes, value: bytes) -> bytes:
-    """Encode a header without the client's compression table, so that the result can be reused."""
+    """Encode a header as an HPACK literal, which is valid on any connection and can be reused."""
     sizes = (encode_integer(len(text), 7) for text in (name, value))
     return b"\0" + b"".join(size + text for size, text in zip(sizes, (name, value), strict=True))
 
 
 HEADERS = b"\x88" + _literal(b"content-type", b"application/grpc")  # 0x88 is ":status: 200"
 NOT_GRPC = _literal(b":status", b"415") + _literal(b"content-type", b"text/plain")
-"""The headers for other clients of HTTP/2, which would take the status 200 for a success."""
+"""The response headers for non-gRPC clients, which would mistake gRPC's status 200 for success."""
 OK = _literal(b"grpc-status", b"0")
 
 

@@ -1,4 +1,4 @@
-"""Health checks: gRPC's service Health, and etcd's paths for probes.  They need no token."""
+"""gRPC's Health service and etcd's HTTP health probes.  Neither requires a token."""
 
 from __future__ import annotations
 
@@ -20,11 +20,12 @@ _CHECKS = {
     "/livez": ("serializable_read",),
     "/readyz": ("data_corruption", "serializable_read", "non_learner", _LINEARIZABLE),
 }
-"""The checks of etcd 3.6.  A node whose data is damaged stops, and so passes none."""
+"""The names of etcd 3.6's checks for each probe path. data_corruption needs no test of its own,
+because a node with corrupt data exits."""
 
 
 def _status(engine: Engine, request: HealthCheckRequest) -> HealthCheckResponse:
-    """As in etcd, a member serves also without a quorum."""
+    """Return the serving status.  As in etcd, a member is SERVING even without a quorum."""
     if request.service:
         return HealthCheckResponse("SERVICE_UNKNOWN")
     return HealthCheckResponse("SERVING" if engine.is_member else "NOT_SERVING")
@@ -38,7 +39,7 @@ async def check(engine: Engine, request: HealthCheckRequest) -> HealthCheckRespo
 
 @define(eq=False)
 class HealthStream:
-    """Sends the status, and sends it again when it changes."""
+    """Sends the serving status immediately, and again whenever it changes."""
 
     engine: Engine
     stream: Stream
@@ -57,14 +58,14 @@ class HealthStream:
             self.engine.access.next_update().addCallback(self._update)
 
     def resumed(self) -> None:
-        """See Receiver."""
+        """Do nothing, because this stream never waits for the client to read."""
 
     def closed(self) -> None:
         self._request = None
 
 
 async def probe(engine: Engine, path: str, query: Mapping[str, Sequence[str]]) -> Response | None:
-    """Return the response to a probe, None if ``path`` is not that of one."""
+    """Return the response to a health probe, or None if ``path`` isn't a probe path."""
     if path == "/health":
         is_local = "true" in query.get("serializable", ())
         reason = await _problem(engine, "serializable_read" if is_local else _LINEARIZABLE)

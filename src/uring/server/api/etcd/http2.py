@@ -1,7 +1,8 @@
-"""HTTP/2 (RFC 9113) for servers of gRPC.
+"""A minimal HTTP/2 (RFC 9113) server for gRPC.
 
-twisted.web cannot send trailers, which gRPC needs.  A framing for this one purpose serves several
-times as many calls as the library h2.  Only the compression of headers comes from a library.
+twisted.web can't send trailers, which gRPC requires.  This special-purpose implementation handles
+several times as many calls per second as the h2 library.  Only header compression comes from a
+library.
 """
 
 from __future__ import annotations
@@ -24,21 +25,23 @@ from uring.server.api.site import UringSite
 from uring.utils.reactor.sockets import write_now
 
 TURN_BYTES = 4 << 20
-"""The data of large responses that is passed to the socket at once, which copies it twice."""
+"""The most response data that is written to the transport per flush.  The limit keeps large
+responses from blocking the reactor, because the transport copies the data twice."""
 EMPTY_FRAMES_MAX = 8
-"""Empty frames in one block of headers."""
+"""The maximum number of empty CONTINUATION frames in one header block."""
 HEADER_TABLE_SIZE = 1
 NO_TABLE = b"\x20"
-"""Reduces the client's compression table, which responses do not use, to the size 0.  A client
-that has limited its table expects this (RFC 7541, 4.2)."""
+"""An HPACK update that sets the dynamic table size to 0.  Responses never use the table, but a
+client that has limited its table size expects an update (RFC 7541, 4.2)."""
 PONG_SECONDS = 0.1
-"""The least time between two answers to pings.  Clients of gRPC send the next ping, which measures
-the bandwidth, with the first response after each answer."""
+"""The minimum interval between ping acknowledgements. gRPC clients use pings to estimate bandwidth,
+and send a new one on the first response after each acknowledgement.  Delaying the acknowledgement
+therefore reduces the number of pings."""
 
 
 @implementer(IPushProducer)
 class Http2Protocol(Protocol):
-    """The connection of one client.  :class:`Connection` describes its public attributes."""
+    """One client's HTTP/2 connection.  :class:`Connection` documents its public attributes."""
 
     transport: Any
 
@@ -57,26 +60,28 @@ class Http2Protocol(Protocol):
         self._make_stream = make_stream
         self._streams: dict[int, Stream] = {}
         self._last = 0
-        """The number of the newest stream."""
+        """The highest stream ID that the client has opened."""
         self._buffer = b""
         self._is_queued = False
-        """Whether the received data waits for this client's turn."""
+        """Whether parsing is postponed while other clients are served."""
         self._is_greeted = False
         self._is_closing = False
         self._out: list[bytes] = []
-        """The data that is sent together at the end of this reactor iteration."""
+        """The frames to send in one write at the end of this reactor iteration."""
         self._data: list[bytes] = []
         self._data_number = self._data_size = 0
-        """The parts, the stream and the size of a frame that follows, and may still grow."""
+        """The chunks, stream ID and size of the DATA frame that is being built.  It is sent after
+        ``_out``, and further data for the same stream is appended to it."""
         self._empty_frames = 0
         self._headers: tuple[int, int, bytes] | None = None
-        """The stream, the flags and the first part of headers that a CONTINUATION must complete."""
+        """The (stream ID, flags, data) of a header block that is waiting for a
+        CONTINUATION frame."""
         self._decoder = HeaderDecoder()
         self._taken = 0
         self._heard = site.clock.seconds()
         self._is_pinged = False
         self._pongs: list[bytes] = []
-        """The answers to pings that are sent together by :attr:`_pong_call`."""
+        """The pending ping acknowledgements, which :attr:`_pong_call` sends together."""
         self._pong_call: IDelayedCall | None = None
         self._next_pong = 0.0
 
@@ -146,7 +151,7 @@ class Http2Protocol(Protocol):
                 self._send_more(list(self._streams.values()))
 
     def pauseProducing(self) -> None:
-        """Stop reading requests, because the client does not read its responses."""
+        """Stop reading requests while the client isn't reading its responses."""
         self.is_paused = True
         self._regulate()
 
@@ -159,7 +164,7 @@ class Http2Protocol(Protocol):
                 stream.resumed()
 
     def stopProducing(self) -> None:
-        """Do nothing; connectionLost follows."""
+        """Do nothing. connectionLost() is called next and cleans up."""
 
     def _regulate(self) -> None:
         if self.is_paused or self._is_queued:
@@ -168,7 +173,7 @@ class Http2Protocol(Protocol):
             self.transport.resumeProducing()
 
     def loseConnection(self) -> None:
-        """Tell the client that the node accepts no more requests, and close the connection."""
+        """Send GOAWAY to tell the client to stop sending requests, and close the connection."""
         self._close(Reason.NO_ERROR, "")
 
     def _close(self, code: Reason, reason: str) -> None:
@@ -177,13 +182,14 @@ class Http2Protocol(Protocol):
             payload = h2.NUMBER.pack(self._last) + h2.NUMBER.pack(code) + reason.encode()
             self.write(frame(Kind.GOAWAY, 0, 0, payload))
             self._flush()
-            self.transport.unregisterProducer()  # with TLS, the connection would wait for this
+            # A TLS transport doesn't close while a producer is registered.
+            self.transport.unregisterProducer()
             self.transport.loseConnection()
 
     # -- time ------------------------------------------------------------------------------------
 
     def check(self, now: float, limits: Limits) -> None:
-        """Close the connection if the client is idle, or does not answer a ping."""
+        """Ping a silent client, and close the connection if it is idle or the ping times out."""
         silent = now - self._heard
         if self._is_closing or (self._is_pinged and silent >= 2 * limits.ping_seconds):
             self.transport.abortConnection()
@@ -204,7 +210,7 @@ class Http2Protocol(Protocol):
             self._handle(True)
 
     def _handle(self, is_new: bool) -> None:
-        """Handle the received frames until the turn of this client is over."""
+        """Process received frames until this client's time slice is used up."""
         turns = self.site.turns
         if self._is_closing:
             self._buffer = b""
@@ -234,7 +240,10 @@ class Http2Protocol(Protocol):
             self._handle(False)
 
     def _parse(self) -> bool:
-        """Handle complete frames.  Return whether further ones must wait for the next turn."""
+        """Process the complete frames in the buffer.
+
+        Return True if the time slice ended before all data was processed.
+        """
         data = self._buffer
         position = 0
         turns = self.site.turns
@@ -260,7 +269,7 @@ class Http2Protocol(Protocol):
                 number &= h2.NUMBER_MAX
                 if self._headers is not None:
                     self._check_continuation(kind, number, self._headers[0])
-                if kind in handlers:  # others are extensions, which are ignored
+                if kind in handlers:  # Unknown frame types are extensions, and are ignored.
                     handlers[kind](self, flags, number, data[start:position])
                 if position < received and turns.is_over:
                     return True
@@ -283,9 +292,10 @@ class Http2Protocol(Protocol):
             self._headers = (number, flags, payload)
             return
         self._empty_frames = 0
-        # They are decoded even if they are not used, because they may change the table.
+        # Decode the headers even if they won't be used, because decoding can update the HPACK
+        # table.
         headers = self._decoder.decode(payload)
-        if number in self._streams:  # these are trailers
+        if number in self._streams:  # Headers on an open stream are trailers.
             self._on_data(h2.END_STREAM, number, b"")
         elif number <= self._last or number % 2 == 0:
             raise Http2Error(Reason.PROTOCOL_ERROR, "the number of the stream is wrong")
@@ -295,7 +305,7 @@ class Http2Protocol(Protocol):
                 self.write(frame(Kind.RST_STREAM, 0, number, h2.NUMBER.pack(Reason.REFUSED_STREAM)))
                 return
             stream = self._make_stream(self, number, headers)
-            if not stream.is_ended:  # it may have been refused already
+            if not stream.is_ended:  # The stream's constructor may have rejected the call.
                 self._streams[number] = stream
                 if flags & h2.END_STREAM:
                     self._on_data(h2.END_STREAM, number, b"")
@@ -386,7 +396,7 @@ class Http2Protocol(Protocol):
             raise Http2Error(Reason.FLOW_CONTROL_ERROR, "the window is too large")
 
     def _send_more(self, streams: list[Stream]) -> None:
-        """Send data that has waited for a window."""
+        """Send the data that flow control was holding back on ``streams``."""
         for stream in streams:
             if self.window <= 0:
                 return

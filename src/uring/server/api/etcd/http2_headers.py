@@ -1,6 +1,7 @@
-"""Decoding the headers of HTTP/2 (RFC 7541), which takes longer than a small call.
+"""HPACK header decoding (RFC 7541), with caching.
 
-The result depends only on the earlier blocks of the connection, so repeated work is cached.
+Decoding a header block takes longer than serving a small call.  The result depends only on the
+block and the connection's earlier blocks, so it can be cached.
 """
 
 from __future__ import annotations
@@ -18,24 +19,29 @@ from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX, Http2Error, 
 Headers: TypeAlias = dict[bytes, bytes]
 
 KNOWN_MAX, KNOWN_BYTES_MAX = 64, 512
-"""The most blocks in a cache, and the encoded size of each."""
+"""The maximum number of header blocks per cache, and the maximum encoded size of a cached block."""
 FIRST_BLOCKS = 3
-"""So many blocks are cached for all connections.  After a fail-over, thousands of clients connect
-at once, and begin with the same calls."""
+"""How many of a connection's first header blocks use the cache shared by all connections.  After a
+failover, thousands of clients connect at the same time and start with the same calls."""
 
 
 class HeaderDecoder:
-    """Decodes the blocks of one connection in their order.  The results must not be changed."""
+    """Decodes one connection's header blocks in order.
+
+    The results are cached, so callers must not modify them.
+    """
 
     def __init__(self) -> None:
         self._decoder = Decoder(HEADER_BYTES_MAX)
         self._first: tuple[bytes, ...] | None = ()
-        """The blocks until now, while they come from the shared cache."""
+        """The blocks received so far, or None once this decoder has stopped using the
+        shared cache."""
         self._known: dict[bytes, Headers] = {}
-        """Decoded blocks, until the client's compression table changes."""
+        """This connection's cache of decoded blocks.  Cleared when the HPACK dynamic
+        table changes."""
 
     def decode(self, block: bytes) -> Headers:
-        """Raises Http2Error."""
+        """Return the headers in ``block``.  Raises Http2Error."""
         try:
             return self._known.get(block) or self._decode(block)
         except HPACKError as error:
@@ -63,7 +69,9 @@ class HeaderDecoder:
 
 @lru_cache(KNOWN_MAX)
 def _decode_first(blocks: tuple[bytes, ...]) -> tuple[Headers, HeaderTable]:
-    """Return the last of a connection's first blocks, and its compression table after them."""
+    """Decode a connection's first ``blocks``.  Return the last one's headers and the
+    HPACK table.
+    """
     decoder = Decoder(HEADER_BYTES_MAX)
     decoded = [dict(decoder.decode(block, raw=True)) for block in blocks]
     return decoded[-1], decoder.header_table

@@ -1,4 +1,4 @@
-"""A request and its response on an HTTP/2 connection."""
+"""An HTTP/2 stream, which carries one request and its response."""
 
 from __future__ import annotations
 
@@ -9,86 +9,91 @@ from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import Kind, Reason, frame
 from uring.request_handlers.client_limits import Limits
 
-# Enum members are slow to look up.
+# Plain ints, because looking up enum members is slow.
 _HEADERS = int(Kind.HEADERS)
 _DATA = int(Kind.DATA)
 
 
 class Connection(Protocol):
-    """The attributes and methods of a connection that its streams use."""
+    """The interface that a connection provides to its streams."""
 
     limits: Limits
     window: int
     initial_window: int
-    """The bytes that the client accepts now on this connection, and first on each new stream."""
+    """The flow control windows for sending, in bytes: the connection's current window, and the
+    initial window of each new stream."""
     allowance: int
-    """The bytes that may still be sent in this turn, however large the windows are."""
+    """How many more bytes may be sent before the next flush, regardless of the flow control
+    windows."""
     unsent: int
-    """The bytes of responses that wait until the client accepts them."""
+    """The total size in bytes of the response data that is queued on this connection's streams."""
     incomplete: int
-    """The received bytes of incomplete requests."""
+    """The total size in bytes of partially received requests."""
     running: int
-    """The number of requests that are being processed, also if the client has cancelled them."""
+    """The number of requests being processed, including those that the client has cancelled."""
     reads: int
-    """How often data has arrived."""
+    """The number of times that data has been received.  It is used to order requests by arrival."""
     is_paused: bool
-    """Whether the client does not read."""
+    """Whether the transport's send buffer is full because the client isn't reading."""
 
     table_update: bytes
-    """The beginning of each block of headers."""
+    """The HPACK table size update to put at the start of each header block, or empty."""
 
     def write(self, data: bytes) -> None: ...
 
     def flush_if_idle(self) -> None:
-        """Send now, and not at the end of this turn, if no other response can follow."""
+        """Flush immediately if no other request is running, instead of later in this iteration."""
 
     def write_data(self, number: int, data: bytes) -> None:
-        """Send data that fits into a frame, if possible in the last frame of this stream."""
+        """Send ``data``, which must fit in one frame.
+
+        If possible, it is appended to the pending DATA frame of stream ``number``.
+        """
 
     def forget(self, stream: Stream) -> None:
-        """Remove a stream that has ended."""
+        """Remove a finished stream from the connection."""
 
 
 class Stream:
-    """A request and its response."""
+    """One request and its response.  Subclasses implement the request handling."""
 
     is_ended = False
-    """Whether the response is complete."""
+    """Whether the whole response has been written, or the stream was dropped."""
     is_received = False
-    """Whether the request is complete."""
+    """Whether the whole request has been received."""
     _taken = 0
-    """The received bytes that were not yet added to the client's window again."""
+    """The number of bytes received since the last WINDOW_UPDATE for this stream."""
     _trailers = b""
 
     def __init__(self, connection: Connection, number: int) -> None:
         self.connection = connection
         self.number = number
         self.window = connection.initial_window
-        """The bytes that the client accepts now on this stream."""
+        """This stream's flow control window: how many more bytes may be sent."""
         self._unsent: deque[bytes | memoryview] = deque()
 
     # -- to override -----------------------------------------------------------------------------
 
     def received(self, data: bytes) -> None:
-        """Handle a part of the request."""
+        """Called with each chunk of the request body."""
 
     def resumed(self) -> None:
-        """Send more: the client has read everything that was sent."""
+        """Called when the client has read all pending data, so more can be sent."""
 
     def closed(self) -> None:
-        """Clean up: the client has cancelled the request, or has disconnected."""
+        """Called when the client cancels the request or disconnects."""
 
     # -- out -------------------------------------------------------------------------------------
 
     @property
     def full(self) -> bool:
-        """Whether the client does not read."""
+        """Whether sending is blocked because the client isn't reading fast enough."""
         return bool(self._unsent) or self.connection.is_paused
 
     def write(self, headers: bytes, data: bytes, trailers: bytes = b"") -> None:
-        """Send a part of the response.  ``headers`` are for the first, ``trailers`` for the last.
+        """Send part of the response.  The first part has ``headers``, and the last ``trailers``.
 
-        Both are encoded, without references to the table of the connection.
+        Both must already be HPACK-encoded, without references to the connection's dynamic table.
         """
         if self.is_ended:
             return
@@ -112,7 +117,10 @@ class Stream:
         self.send_more()
 
     def _write_whole(self, headers: bytes, data: bytes, trailers: bytes) -> bool:
-        """Send a whole response at once if that is possible, as it is for most."""
+        """Try to send a complete response in one write, and return whether that was possible.
+
+        This fast path covers most responses.
+        """
         connection = self.connection
         number = self.number
         size = len(data)
@@ -130,7 +138,7 @@ class Stream:
         return True
 
     def write_data(self, data: bytes) -> None:
-        """Do the same as ``write(b"", data)``, faster, and with fewer frames for small parts."""
+        """Like ``write(b"", data)``, but faster, and it merges small writes into one frame."""
         connection = self.connection
         size = len(data)
         fits = size <= self.window and size <= connection.window and size <= h2.FRAME_BYTES
@@ -142,7 +150,7 @@ class Stream:
             connection.write_data(self.number, data)
 
     def send_more(self) -> None:
-        """Send what the client accepts now."""
+        """Send as much queued data as flow control allows, followed by any trailers."""
         connection = self.connection
         unsent = self._unsent
         while unsent:
@@ -170,7 +178,7 @@ class Stream:
             connection.forget(self)
 
     def drop(self) -> None:
-        """Discard the data that was not sent."""
+        """Discard any unsent data, and mark the stream as ended."""
         self.connection.unsent -= sum(map(len, self._unsent))
         self._unsent.clear()
         self.is_ended = True
@@ -178,7 +186,7 @@ class Stream:
     # -- in --------------------------------------------------------------------------------------
 
     def open_window(self, size: int) -> None:
-        """Let the client send as much again as it has sent since the last call with ``size``."""
+        """Count ``size`` received bytes, and send a WINDOW_UPDATE once enough have accumulated."""
         self._taken += size
         if self._taken > h2.UPDATE_BYTES:
             more = h2.NUMBER.pack(self._taken)

@@ -1,4 +1,4 @@
-"""The JSON form of etcd's API over HTTP/1.1, with the paths of etcd's own gateway."""
+"""The etcd API as JSON over HTTP/1.1, with the same paths as etcd's gRPC gateway."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ from uring.server.api.http.request import UringRequest
 VERSIONS = msgspec.json.encode({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
 T = TypeVar("T")
 _TOKENS = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[{}]', re.DOTALL)
-"""The strings and braces of JSON."""
+"""Matches JSON strings and braces.  Strings are matched so that braces inside them are skipped."""
 REQUESTS_MAX = 4096
-"""The number of requests in one body."""
+"""The maximum number of requests in one HTTP body."""
 
 
 def split_requests(body: bytes) -> list[bytes]:
-    """Return the JSON objects that follow each other in ``body``.  Raises TooManyFields."""
+    """Split a body of concatenated JSON objects into those objects.  Raises TooManyFields."""
     texts = list[bytes]()
     start = 0
     depth = 0
@@ -61,7 +61,7 @@ def split_requests(body: bytes) -> list[bytes]:
 
 
 class JsonRequest(UringRequest):
-    """A request to the JSON form of the API, after the same checks as for REST."""
+    """A request to the JSON API.  It passes the same validation as a REST request."""
 
     content: Any
 
@@ -69,7 +69,7 @@ class JsonRequest(UringRequest):
         self._answer_error(translate(error))
 
     def render(self, resrc: Any) -> None:
-        """Respond to the request.  ``resrc``, the root of REST, is used only for the metrics."""
+        """Respond to the request.  ``resrc`` is the REST root, and is only used for /metrics."""
         if self.path == b"/metrics":
             super().render(resrc)
         else:
@@ -137,7 +137,7 @@ class JsonRequest(UringRequest):
             self.answer(replies.Response(200, pieces[0]))
 
     def _run(self, work: Coroutine[Any, Any, T]) -> Deferred[T]:
-        """Return the result of ``work``, which is cancelled if the client disconnects."""
+        """Start ``work`` and return its Deferred, which is cancelled if the client disconnects."""
         running = Deferred.fromCoroutine(work)
         self.notifyFinish().addErrback(lambda reason: running.cancel())
         return running
@@ -155,7 +155,7 @@ class JsonRequest(UringRequest):
 @implementer(IPushProducer)
 @define(eq=False)
 class JsonStream:
-    """Sends the responses of a call as JSON objects, one on each line."""
+    """Streams a call's responses as newline-delimited JSON."""
 
     request: Any
     progress_seconds: float
@@ -163,12 +163,13 @@ class JsonStream:
     is_json: bool = True
     _is_paused: bool = field(default=False, init=False)
     _unsent: deque[bytes] = field(factory=deque, init=False)
-    """The rest of a large response, and later ones.  Twisted would copy all of it at once."""
+    """The unwritten pieces of a large response, and any responses behind it.  They are queued here
+    because Twisted would copy all of the data in one go."""
     _receiver: Receiver | None = field(default=None, init=False)
 
     def start(self, receiver: Receiver) -> None:
         self._receiver = receiver
-        # HTTP/1.1 has no pings that would show whether the client still exists.
+        # HTTP/1.1 has no pings, so use TCP keepalive to detect dead clients.
         self.request.channel.transport.setTcpKeepAlive(True)
         self.request.setHeader(b"Content-Type", b"application/json")
         self.request.registerProducer(self, True)

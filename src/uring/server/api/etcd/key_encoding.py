@@ -1,4 +1,4 @@
-"""Keys as Protocol Buffers, directly from their records: five times as fast as by messages."""
+"""Encodes stored keys directly as protobuf, five times as fast as through message objects."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SMALL = [bytes((number,)) for number in range(128)]
 
 
 def varint(number: int) -> bytes:
-    """Encode a number that is not negative.  Most revisions are too rare for a cache."""
+    """Encode a non-negative integer as a varint.  Revisions repeat too rarely to cache them."""
     if number < 1 << 7:
         return _SMALL[number]
     if number < 1 << 14:
@@ -27,7 +27,7 @@ def varint(number: int) -> bytes:
 
 
 def encode_key(tag: bytes, item: KeyValue) -> bytes:
-    """Return a field with the message KeyValue of a client's key."""
+    """Encode a non-system key as a protobuf field of type KeyValue, with the given ``tag``."""
     record = item.record
     key = item.name[1:]
     created, changed, version = _HEAD(record)
@@ -51,7 +51,7 @@ def encode_key(tag: bytes, item: KeyValue) -> bytes:
 
 
 class ClientKeys(LongList):
-    """The value of a repeated field with keys of clients."""
+    """The value of a repeated KeyValue field, for non-system keys.  It uses the fast encoder."""
 
     def encode(self, tag: bytes) -> Iterator[bytes]:
         return map(encode_key, repeat(tag), self._items)

@@ -1,4 +1,4 @@
-"""etcd's service KV: reading and changing keys."""
+"""etcd's KV service, which reads and modifies keys."""
 
 from __future__ import annotations
 
@@ -35,10 +35,11 @@ from uring.server.api.etcd.response_header import encoded_header, header
 
 ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"
-"""Stands for the keys of uring itself.  Clients can use only those of rings, and only with the role
-admin: ``uring copy`` copies them."""
+"""The prefix under which uring's system keys appear to etcd clients.  Only ring keys are
+accessible, and only with the admin role, so that ``uring copy`` can copy them."""
 SHORT_LIST = 2
-"""Responses with longer lists are encoded in pieces: see uring.server.api.etcd.large_responses."""
+"""A response that lists more items than this is encoded incrementally.  See
+uring.server.api.etcd.large_responses."""
 _RINGS = SYSTEM_KEYS + b"ring/"
 _OPERATORS: dict[str, commands.Operator] = {
     "EQUAL": "=",
@@ -57,10 +58,10 @@ _OPERANDS = {
 
 @frozen
 class SingleCommand:
-    """A call that carries out one command."""
+    """The handler for an RPC that maps to a single command: Put or DeleteRange."""
 
     command: Callable[[Any], commands.Put | commands.DeleteRange]
-    """Returns the command for a request."""
+    """Converts a request to its command."""
     _response: Callable[[Any, Any, m.ResponseHeader], m.Response]
 
     async def __call__(self, engine: Engine, request: Any) -> m.Response:
@@ -68,7 +69,10 @@ class SingleCommand:
         return self.response(engine, request, result)
 
     def is_plain(self, request: Any) -> bool:
-        """Tell whether the command can be submitted as it is, and has a small response."""
+        """Return whether ``request`` can use the fast path.
+
+        It must not touch system keys, and its response must be small.
+        """
         is_large = request.prev_kv and getattr(request, "range_end", b"")
         return not (is_large or request.key.startswith(SYSTEM_KEYS))
 
@@ -118,7 +122,8 @@ def _has_system_keys(op: Op) -> bool:
 
 
 async def compact(engine: Engine, request: m.CompactionRequest) -> m.Response:
-    # Revision 0 removes nothing.  etcd accepts it as the first compaction; our log never does.
+    # Compacting to revision 0 removes nothing. etcd accepts it as a first compaction, but uring's
+    # Compact command rejects it, so only check the permission.
     if request.revision:
         await write(engine, commands.Compact(request.revision))
     else:
@@ -131,7 +136,7 @@ async def change(
     command: commands.Put | commands.DeleteRange | commands.Txn,
     idempotency_key: str = "",
 ) -> Any:
-    """Return the result of a command.  Raises EtcdError and UringError."""
+    """Execute a write command and return its result.  Raises EtcdError or UringError."""
     try:
         if _has_system_keys(command):
             return await _import(engine, command)
@@ -151,7 +156,10 @@ async def change(
 async def _import(
     engine: Engine, command: commands.Put | commands.DeleteRange | commands.Txn
 ) -> Sequence[Any]:
-    """Change the keys of rings.  Unlike the changes that nodes compute, these have any size."""
+    """Write ring keys on behalf of ``uring copy``.
+
+    Unlike the ring changes that nodes compute themselves, an import may have any size.
+    """
     engine.require(ADMIN)
     if isinstance(command, commands.DeleteRange):
         return await write(engine, command)
@@ -164,7 +172,7 @@ async def _import(
 
 
 async def _reason(engine: Engine, command: Command, error: Conflict) -> Exception:
-    """Return etcd's error for a command that the present state does not allow."""
+    """Work out which etcd error corresponds to a command that failed with Conflict."""
     puts = list(_puts(command))
     for lease in {put.lease for put in puts if put.lease not in (0, KEEP_LEASE)}:
         ((found, _),) = await read(engine, GetLease(lease))
@@ -187,7 +195,10 @@ def _puts(op: Op | Command) -> Iterator[commands.Put]:
 
 
 def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
-    """Return the first name and the end of a range.  Raises EtcdError."""
+    """Convert etcd's ``key`` and ``range_end`` to internal start and end names.
+
+    Raises EtcdError.
+    """
     if not key:
         raise errors.EMPTY_KEY
     if max(len(key), len(range_end)) > KEY_BYTES_MAX:
@@ -200,7 +211,7 @@ def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
 
 
 def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
-    """Do the same as :func:`bounds`; a range that begins among the keys of rings ends there."""
+    """Like :func:`bounds`, but allow ring keys.  A range that starts in them is clamped to them."""
     if not key.startswith(_RINGS):
         return bounds(key, range_end)
     if range_end:
@@ -212,7 +223,8 @@ def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
 
 def to_range(request: m.RangeRequest) -> commands.Range:
     is_descending = request.sort_order == "DESCEND"
-    is_sorted = is_descending or request.sort_target != "KEY"  # keys are in ascending order anyway
+    # Keys are already in ascending order.
+    is_sorted = is_descending or request.sort_target != "KEY"
     return commands.Range(
         *_bounds_with_rings(request.key, request.range_end),
         limit=max(0, request.limit),
@@ -296,23 +308,23 @@ def to_kv(item: Record) -> m.KeyValue:
 
 
 def _to_kvs(items: tuple[Record, ...]) -> Any:
-    """Return the value of a field with keys."""
+    """Convert ``items`` to the value of a repeated KeyValue field."""
     return to_kvs(items, items[0].name) if len(items) > SHORT_LIST else tuple(map(to_kv, items))
 
 
 def to_kvs(items: Sequence[Record], name: bytes) -> Any:
-    """Return the value of a field with many keys; ``name`` is that of one of them."""
+    """Return a lazily encoded list of KeyValues.  ``name`` is the name of any one of the items."""
     return (ClientKeys if name[:1] == CLIENT else LongList)(items, to_kv)
 
 
 def encode_found(engine: Engine, result: commands.RangeResult) -> bytes:
-    """Return the encoded response to the read of one key of a client."""
+    """Return the encoded RangeResponse for a read of a single non-system key."""
     head = encoded_header(engine, result.revision)
     return head + encode_key(b"\x12", result.items[0]) + b"\x20\x01" if result.items else head
 
 
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
-    """Raise EtcdError if the size of the range, not the limit of the client, left out keys."""
+    """Raise EtcdError if the result was truncated by uring's size limit, not the client's limit."""
     if result.more and not result.items:
         why = "the range is too large to be sorted or filtered; read smaller ranges"
         raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
@@ -346,9 +358,13 @@ delete_range = SingleCommand(_to_delete, _delete_response)
 def _txn_response(
     result: commands.TxnResult, request: m.TxnRequest, header: m.ResponseHeader, revision: int = 0
 ) -> m.TxnResponse:
-    """``revision`` is that after the earlier operations of the transactions around this one."""
+    """Convert a transaction's result to its response.
+
+    For a nested transaction, ``revision`` is the revision after the preceding operations of the
+    enclosing transactions.
+    """
     ops = request.success if result.succeeded else request.failure
-    # All operations after the first change have the new revision.
+    # Every operation from the first write onward reports the new revision.
     revisions = accumulate((each.revision for each in result.results), max, initial=revision)
     parts = LongList(
         list(zip(result.results, ops, revisions, strict=False)), lambda each: _op_response(*each)
@@ -358,7 +374,8 @@ def _txn_response(
 
 
 def _op_response(result: OpResult, request: m.RequestOp, revision: int) -> m.ResponseOp:
-    # As in etcd, the header of a part has only the revision, and that of a nested txn nothing.
+    # As in etcd, an operation's header contains only the revision, and a nested transaction's
+    # header is empty.
     header = m.ResponseHeader(revision=max(revision, result.revision))
     if isinstance(result, commands.PutResult):
         assert request.request_put is not None

@@ -1,6 +1,7 @@
-"""Encoding a large response in pieces, between which other clients are served.
+"""Encodes large responses incrementally, so that other clients are served in between.
 
-The pieces are never joined, because copying 64 MiB once takes as long as a thousand small requests.
+The result is a list of pieces that are never joined, because a single copy of 64 MiB takes as long
+as serving a thousand small requests.
 """
 
 from __future__ import annotations
@@ -24,18 +25,20 @@ from uring.core.etcd_protocol.encoding import (
 from uring.server.api.etcd.key_encoding import ClientKeys
 
 PIECE_BYTES = 128 << 10
-"""Smaller parts are joined up to this size, which Twisted sends in one iteration of the reactor."""
+"""Encoded parts are joined into pieces of about this size, which is as much as Twisted sends per
+reactor iteration."""
 TURN_PARTS = 500
 TURN_BYTES = 1 << 20
-"""Encoding this much takes some 5 ms.  Another client's write waits for three such turns."""
+"""How many parts or bytes are encoded per reactor iteration.  This takes about 5 ms, and another
+client's write has to wait for three such iterations."""
 
 _WITH_LISTS = (m.RangeResponse, m.DeleteRangeResponse, m.TxnResponse, m.ResponseOp)
 _Steps: TypeAlias = Generator[int, None, None]
-"""Work that yields the size of each part that it has encoded."""
+"""An encoder in the form of a generator, which yields the size of each part that it writes."""
 
 
 def is_large(message: object) -> bool:
-    """Tell whether a response has a list that may be long."""
+    """Return whether a response contains a potentially long list."""
     if isinstance(message, m.TxnResponse):
         return isinstance(message.responses, LongList) or any(map(is_large, message.responses))
     if isinstance(message, m.ResponseOp):
@@ -50,7 +53,7 @@ def is_large(message: object) -> bool:
 
 
 async def encode_in_pieces(message: Message, clock: IReactorTime, as_json: bool) -> list[bytes]:
-    """Return ``message`` as Protocol Buffers or as JSON."""
+    """Encode ``message`` as protobuf or JSON, yielding to the reactor periodically."""
     output = _Output()
     parts = 0
     size = 0
@@ -69,7 +72,7 @@ class _Output:
     _pieces: list[bytes] = field(factory=list)
     _parts: list[bytes] = field(factory=list)
     _joined: int = 0
-    """The size of the pieces."""
+    """The total size of ``_pieces`` in bytes."""
 
     def write(self, data: bytes) -> None:
         self._parts.append(data)
@@ -93,7 +96,7 @@ class _Output:
 
 
 def _values(message: Message) -> Iterator[tuple[int, Field, Any]]:
-    """Yield the tags, fields and values that are sent."""
+    """Yield (tag, field, value) for each field whose value isn't the default."""
     for tag, each in fields_of(type(message)).items():
         value = getattr(message, each.name)
         if value != each.default:

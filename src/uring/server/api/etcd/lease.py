@@ -1,4 +1,4 @@
-"""etcd's service Lease."""
+"""etcd's Lease service."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from uring.server.api.etcd import errors
 from uring.server.api.etcd.response_header import header
 
 TTL_MIN = 2
-"""The shortest time to live in seconds.  As in etcd, clients that ask for less get this."""
+"""The minimum lease TTL in seconds.  As in etcd, a shorter TTL is raised to this value."""
 
 
 async def grant(engine: Engine, request: m.LeaseGrantRequest) -> m.LeaseGrantResponse:
@@ -42,7 +42,7 @@ async def revoke(engine: Engine, request: m.LeaseRequest) -> m.Response:
 
 
 async def keep_alive(engine: Engine, request: m.LeaseRequest) -> m.LeaseKeepAliveResponse:
-    """Renew a lease; the time to live in the response is 0 if it does not exist."""
+    """Renew a lease.  The response's TTL is 0 if the lease doesn't exist."""
     (lease,) = await write(engine, KeepAlive(unsigned(request.ID)))
     return m.LeaseKeepAliveResponse(header(engine), request.ID, lease.ttl_ms // 1000)
 

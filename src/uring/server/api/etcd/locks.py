@@ -1,7 +1,8 @@
-"""etcd's services Lock and Election.
+"""etcd's Lock and Election services.
 
-Each client has a key under the common name, attached to its lease.  The client with the oldest key
-holds the lock, or is the leader.  The keys are those of etcd's client libraries.
+Each contender creates a key under the lock's or election's name, attached to its lease.  The
+contender with the oldest key holds the lock or is the leader.  The keys have the same format as in
+etcd's client libraries.
 """
 
 from __future__ import annotations
@@ -30,28 +31,29 @@ from uring.server.api.etcd.response_header import header
 from uring.server.api.etcd.streams import Stream
 
 TTL_MS = 60_000
-"""The time to live of the lease for clients that have none.  Nobody renews it."""
+"""The TTL of the lease that is granted when a request doesn't specify one.  It is never renewed."""
 
 
 @define(eq=False)
 class Turn:
-    """The key that one call of Lock or Campaign has in the queue.
+    """One Lock or Campaign call's place in the queue, which is a key.
 
-    A client that gives up on a call repeats it with the same lease, and so with the same key,
-    perhaps at another node.  The two calls can reach the log in any order.  Therefore, a call that
-    finds the key claims it by storing it again, and a call that fails deletes the key only if it
-    has created the key and no other call has claimed it.  A call that is cancelled claims nothing.
+    A client that gives up on a call retries it with the same lease, and therefore the same key,
+    possibly on another node.  The two calls can reach the Raft log in either order, and the
+    abandoned call's cleanup must not delete the key that the retry relies on.  So a call that finds
+    the key already there claims it by writing it again.  A failed call only deletes the key if it
+    created the key and no other call has claimed it since.  A cancelled call never claims the key.
     """
 
     _engine: Engine
     _put: Put
     _idempotency_key: str = field(default="", init=False)
-    """That of a creation whose outcome is not known yet; otherwise empty."""
+    """The idempotency key of a create whose outcome is still unknown, or empty if there is none."""
     _created: int = field(default=0, init=False)
-    """The revision at which this call has created the key, 0 if it has not."""
+    """The revision at which this call created the key, or 0 if it didn't."""
 
     async def enter(self) -> None:
-        """Create the key, or else claim it.  Raises EtcdError and UringError."""
+        """Create the key, or claim it if it already exists.  Raises EtcdError or UringError."""
         claim = Txn((Compare(self._put.key, "create", ">", 0),), (self._put,))
         while True:
             await until_served(self._engine, self._create)
@@ -62,7 +64,10 @@ class Turn:
                 return
 
     async def withdraw(self) -> None:
-        """Delete the key if it is only this call's.  After an error, it ends with its lease."""
+        """Delete the key if this call created it and no other call has claimed it.
+
+        Errors are ignored, because the key is deleted anyway when its lease expires.
+        """
         with suppress(EtcdError, UringError):
             if self._idempotency_key:
                 await until_served(self._engine, self._create)
@@ -72,7 +77,7 @@ class Turn:
                 await until_served(self._engine, partial(change, self._engine, delete))
 
     async def _create(self) -> None:
-        """Create the key unless it exists, or learn the outcome of the last attempt to do so."""
+        """Create the key unless it exists.  A retry returns the previous attempt's outcome."""
         earlier = self._idempotency_key
         self._idempotency_key = earlier or secrets.token_hex(16)
         create = Txn((Compare(self._put.key, "create", "=", 0),), (self._put,))
@@ -88,14 +93,14 @@ class Turn:
 
 @define(eq=False)
 class NextChange(Sink):
-    """Waits for the next change of keys with a prefix."""
+    """A watch sink that waits for the next change under a key prefix."""
 
     full: bool = field(default=False, init=False)
     happened: Deferred[None] = field(factory=Deferred, init=False)
 
     @classmethod
     async def wait(cls, engine: Engine, prefix: bytes, revision: int) -> None:
-        """Return after the first change that is newer than ``revision``."""
+        """Wait for the first change under ``prefix`` after ``revision``."""
         sink = cls()
         subscription: Subscription = engine.watch(Watch(prefix=prefix, start=revision + 1), sink)
         try:
@@ -113,9 +118,9 @@ class NextChange(Sink):
 
 
 async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.LeaderKey:
-    """Return the key of this client as soon as it is the oldest one under ``name``.
+    """Join the queue for ``name``, and return this client's key once it is the oldest.
 
-    If the call fails before, or the client disconnects, its turn is withdrawn.
+    If the call fails or the client disconnects before then, it leaves the queue.
     """
     if not lease:
         (granted,) = await until_served(engine, partial(write, engine, Grant(TTL_MS)))
@@ -133,11 +138,12 @@ async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.L
 
 
 async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
-    """Return the revision that created ``key`` when there is no older key in ``folder``."""
+    """Wait until ``key`` is the oldest key in ``folder``, and return its create revision."""
     while True:
         (own,) = await read(engine, Range(key))
         if not own.items:
-            raise errors.LEASE_NOT_FOUND  # it has ended in the meantime, and the key with it
+            # The lease expired or was revoked during the wait, which deleted the key.
+            raise errors.LEASE_NOT_FOUND
         created = own.items[0].create_revision
         older = Range(
             folder,
@@ -177,7 +183,7 @@ async def campaign(engine: Engine, request: m.CampaignRequest) -> m.CampaignResp
 
 
 async def proclaim(engine: Engine, request: m.ProclaimRequest) -> m.Response:
-    """Change the value of the leader."""
+    """Update the leader's value."""
     leader = request.leader or m.LeaderKey()
     put = to_put(m.PutRequest(leader.key, request.value, leader.lease))
     (result,) = await change(engine, Txn((Compare(put.key, "create", "=", leader.rev),), (put,)))
@@ -202,7 +208,7 @@ async def leader(engine: Engine, request: m.LeaderRequest) -> m.LeaderResponse:
 
 
 async def _find_leader(engine: Engine, name: bytes) -> tuple[KeyValue | None, int]:
-    """Return the key of the leader, None if there is none, and the revision."""
+    """Return the leader's key (None if there is no leader) and the revision of the read."""
     folder, _ = bounds(name + b"/", b"")
     query = Range(folder, after(folder), limit=1, sort="create")
     (found,) = await read(engine, query)
@@ -212,15 +218,15 @@ async def _find_leader(engine: Engine, name: bytes) -> tuple[KeyValue | None, in
 
 @define(eq=False)
 class LeaderStream:
-    """Sends the leader of an election, and sends it again when it or its value changes."""
+    """Sends an election's leader, and sends it again whenever the leader or its value changes."""
 
     engine: Engine
     stream: Stream
     _last: KeyValue | None = field(default=None, init=False)
-    """The leader that was sent last."""
+    """The leader key that was sent most recently."""
     _observing: Deferred[None] | None = field(default=None, init=False)
     _readable: Deferred[None] | None = field(default=None, init=False)
-    """Fires when the client reads again."""
+    """Fires when the client resumes reading."""
 
     def received(self, request: m.LeaderRequest) -> None:
         self.closed()

@@ -1,4 +1,4 @@
-"""etcd's service Maintenance: the state of one node, and backups."""
+"""etcd's Maintenance service: node status, alarms and snapshots."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ from uring.server.api.etcd.response_header import header
 from uring.server.api.etcd.streams import Stream
 
 _ALARMS = SYSTEM + b"etcd-alarm/"
-"""The prefix of the keys with the alarms of clients; the member and the type follow."""
+"""The prefix of the keys for alarms that clients have raised.  The member ID and type follow it."""
 PAGE_BYTES = 256 << 10
-"""The size of the records that are read together for a checksum."""
+"""How many bytes of records are read at a time when computing a checksum."""
 VERSION, CLUSTER_VERSION = "3.5.16", "3.5.0"
-"""The versions that are sent to etcd's clients, some of which choose paths and calls by them.
-Kubernetes relies on progress notifications from 3.5.13 on."""
+"""The etcd versions reported to clients, some of which use them to choose paths and calls.
+Kubernetes only relies on progress notifications from version 3.5.13 on."""
 
 
 async def status(engine: Engine, request: m.Empty) -> m.StatusResponse:
@@ -58,9 +58,10 @@ async def status(engine: Engine, request: m.Empty) -> m.StatusResponse:
 
 
 async def alarm(engine: Engine, request: m.AlarmRequest) -> m.AlarmResponse:
-    """List the alarms, or store or delete the alarm of a client.
+    """List the alarms, or activate or deactivate a client's alarm.
 
-    An alarm of a client is only listed.  Nodes raise and end their own alarms by themselves.
+    An alarm that a client activates appears in the list but has no other effect.  Nodes raise and
+    clear their own alarms automatically.
     """
     if request.action == "GET":
         return m.AlarmResponse(header(engine), await _alarms(engine))
@@ -83,7 +84,7 @@ async def _alarms(engine: Engine) -> tuple[m.AlarmMember, ...]:
     joins = engine.joins()
     for item in stored.items:
         member, _, kind = item.name.removeprefix(_ALARMS).partition(b"/")
-        # Release 0.1.0 let clients store any key here.
+        # Skip malformed names: release 0.1.0 let clients store arbitrary keys under this prefix.
         if member.isdigit() and len(member) <= 20 and kind in (b"NONE", b"NOSPACE", b"CORRUPT"):
             alarm = m.AlarmMember(int(member), kind.decode())  # type: ignore[arg-type]
             is_removed = alarm.memberID in joins and alarm.memberID not in engine.members()
@@ -93,7 +94,7 @@ async def _alarms(engine: Engine) -> tuple[m.AlarmMember, ...]:
 
 
 async def hash_kv(engine: Engine, request: m.HashKVRequest) -> m.HashKVResponse:
-    """Return a checksum of this node's keys; all nodes have the same one at the same revision."""
+    """Return a checksum of this node's keys.  It is the same on all nodes at a given revision."""
     now = engine.position()
     start = CLIENT
     checksum = 0
@@ -108,7 +109,7 @@ async def hash_kv(engine: Engine, request: m.HashKVRequest) -> m.HashKVResponse:
 
 
 async def defragment(engine: Engine, request: m.Empty) -> m.Response:
-    """Do nothing: LevelDB releases the space of deleted keys by itself."""
+    """Do nothing, because LevelDB reclaims the space of deleted keys automatically."""
     return m.Response(header(engine))
 
 
@@ -122,7 +123,7 @@ async def move_leader(engine: Engine, request: m.MoveLeaderRequest) -> m.Respons
 
 @define(eq=False)
 class SnapshotStream:
-    """Sends a backup while the client reads it."""
+    """Streams a backup to the client, at the pace at which the client reads it."""
 
     engine: Engine
     stream: Stream
@@ -135,7 +136,8 @@ class SnapshotStream:
 
     async def _begin(self) -> None:
         try:
-            # With a quorum, the backup contains everything that was acknowledged.
+            # Catch up if there is a quorum, so that the backup includes every acknowledged write.
+            # Otherwise, back up the local state.
             with suppress(Unavailable):
                 await self.engine.catch_up()
             if not self._is_closed:
@@ -172,9 +174,9 @@ class SnapshotStream:
 
 
 async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.Response:
-    """Continue with the revision of another cluster, and with lease IDs that it has not used.
+    """Advance the revision and lease ID counters past the values that another cluster has used.
 
-    etcd does not have this call.  ``uring copy`` uses it on its target.
+    This call is a uring extension.  ``uring copy`` sends it to the target cluster.
     """
     if engine.status().get("cluster_version", 0) < RAISE_COUNTERS_VERSION:
         raise EtcdError(
@@ -183,7 +185,9 @@ async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.R
             "revision",
         )
     limit = clock_revision(time.time())
-    if request.revision > limit:  # a later restore would continue with a lower one
+    # A restore derives its first revision from the clock.  If the revision were ahead of the clock,
+    # a later restore could move it backward.
+    if request.revision > limit:
         raise EtcdError(
             Code.OUT_OF_RANGE,
             f"the clock of this node allows revisions up to {limit}; check that it is right",

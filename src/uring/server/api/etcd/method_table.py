@@ -1,4 +1,4 @@
-"""All calls of etcd's API, with their names in gRPC and their paths in the JSON API."""
+"""The table of etcd RPCs, with their gRPC names and JSON API paths."""
 
 from __future__ import annotations
 
@@ -23,24 +23,27 @@ Call: TypeAlias = Callable[[Engine, Any], Awaitable[Message | ranges.LargeRange]
 @frozen
 class Method:
     name: str
-    """The service and the name of the call."""
+    """The gRPC name, as ``Service/Method``."""
     path: str
-    """Empty if the call has no JSON form."""
+    """The JSON API path under /v3/, or empty if the call is only available through gRPC."""
     request: type[Message]
     call: Call | None = None
-    """Returns the response to one request; None for :meth:`.Login.authenticate`."""
+    """The handler that returns the response to one request.  None if ``open`` is set, and for
+    Authenticate, which :meth:`.Login.authenticate` handles."""
     is_stream: bool = False
-    """Whether a client can send several requests."""
+    """Whether the client can send several requests in one call."""
     waits: bool = False
-    """Whether the call waits for other clients, and ends when its own client disconnects."""
+    """Whether the call can block on other clients, as Lock does.  Such a call is cancelled when its
+    own client disconnects."""
     changes_members: bool = False
-    """Whether the call changes the members first, and then reads them."""
+    """Whether the call changes the membership and then reads it.  Such a call isn't retried when
+    there is no leader, because the change may already have happened."""
     is_local: bool = False
-    """Whether the call is about this node, and is served without a quorum."""
+    """Whether the call only concerns this node, and so works without a quorum."""
     is_public: bool = False
     """Whether the call needs neither a token nor a quorum."""
     open: Callable[[Engine, Stream], Receiver] | None = None
-    """Starts a call whose responses do not answer single requests."""
+    """Creates the receiver for a call that streams its responses, such as Watch."""
 
 
 METHODS = (
@@ -125,7 +128,7 @@ METHODS = (
 )
 
 BY_PATH = {f"/v3/{method.path}": method for method in METHODS if method.path}
-# Older paths, which etcd still supports.
+# Legacy paths that etcd still supports.
 BY_PATH |= {
     f"/v3/kv/{method.path}": method for method in METHODS if method.path.startswith("lease/")
 }
@@ -142,7 +145,7 @@ BY_NAME = {_full_name(method): method for method in METHODS}
 
 
 def unsupported(name: str) -> EtcdError:
-    """Return the error for a call that is not in the table."""
+    """Return the error for an RPC that uring doesn't implement."""
     text = f"uring does not support {name}"
     if "auth" in name.lower():
         text += ": it has tokens instead of users and roles; use the command `uring token`"

@@ -1,7 +1,7 @@
-"""The call Range.  A large range is read in pages at one revision, and is sent as one response.
+"""The Range RPC.  A large range is read in pages at one revision, and sent as one response.
 
-A response must be complete before its first byte is sent, because it begins with its length.  To
-limit the memory, large ranges wait for each other.
+A response starts with its length, so it must be built completely before any of it is sent.  To
+bound memory usage, large ranges are processed one at a time.
 """
 
 from __future__ import annotations
@@ -27,12 +27,14 @@ from uring.server.api.etcd.kv import check_size, range_response, to_kvs, to_rang
 from uring.server.api.etcd.response_header import header
 
 SMALL_BYTES = 1 << 20
-"""A larger range waits until the connection has sent the earlier large ones."""
+"""A range larger than this waits until its connection has sent any earlier large ranges."""
 PAGE_BYTES = 4 << 20
-"""A range with several such pages also waits while one of another connection is being read."""
+"""The page size for large ranges.  A range that exceeds one page also waits for any such range that
+another connection is reading."""
 RESPONSE_BYTES_MAX = 1 << 30
 ATTEMPTS = 3
-"""Reads of a range whose revision is compacted meanwhile, unless the client has chosen it."""
+"""How many times a range is tried if its revision is compacted during the read.  There are no
+retries if the client requested a specific revision."""
 _LOCK = "the large ranges of etcd's clients"
 
 
@@ -40,7 +42,8 @@ async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse | L
     query = to_range(request)
     if query.key[:1] == SYSTEM:
         engine.require(ADMIN)
-    if query.sort or any(query.create) or any(query.mod):  # this needs all keys at once
+    # Sorting and filtering need all keys in one read.
+    if query.sort or any(query.create) or any(query.mod):
         (result,) = await read(engine, query, stale=request.serializable)
         check_size(result, query)
     else:
@@ -53,16 +56,20 @@ async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse | L
 
 @define(eq=False)
 class LargeRange:
-    """A range that must still be read."""
+    """A range that is too large for one read, and whose remaining pages are read on demand."""
 
     engine: Engine
     query: Range
     is_stale: bool
     first: RangeResult | None
-    """The first page.  A range that waits should drop it, and then begins again."""
+    """The first page, if it has been read.  Set it to None before waiting, to free the memory;
+    :meth:`read` then starts over."""
 
     async def read(self, is_wanted: Callable[[], bool]) -> RangeResponse:
-        """Raises EtcdError, UringError, and CancelledError if the response is not wanted."""
+        """Read all pages and return the response.
+
+        Raises EtcdError or UringError, or CancelledError if ``is_wanted`` returns False.
+        """
         for _ in range(0 if self.query.revision else ATTEMPTS - 1):
             try:
                 return await self._read_pages(is_wanted)
@@ -102,7 +109,7 @@ class LargeRange:
                 items += page.items
                 size += _size_of(page)
         head = header(self.engine, None if query.revision else revision)
-        # Each key is released as soon as it is encoded.
+        # Use a generator, so that each key is freed as soon as it has been encoded.
         taken: Any = (items.popleft() for _ in range(len(items)))
         kvs = to_kvs(taken, items[0].name) if items else ()
         return RangeResponse(head, kvs, page.more, count if query.limit else len(items))

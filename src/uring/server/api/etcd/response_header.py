@@ -1,4 +1,4 @@
-"""The header of every response."""
+"""Builds the header that every etcd response includes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from uring.core.etcd_protocol.messages import Response, ResponseHeader
 
 
 def header(engine: Engine, revision: int | None = None) -> ResponseHeader:
-    """Return the header for a result at ``revision``, by default the present one."""
+    """Return the header for a result at ``revision``, which defaults to the current revision."""
     now = engine.position()
     return ResponseHeader(
         cluster_id=int.from_bytes(now.cluster_id[:8]),
@@ -21,7 +21,7 @@ def header(engine: Engine, revision: int | None = None) -> ResponseHeader:
 
 
 def encoded_header(engine: Engine, revision: int) -> bytes:
-    """Return the beginning of a response as Protocol Buffers."""
+    """Return the header field encoded as protobuf, to use as the start of a response."""
     now = engine.position()
     return _encode(now.cluster_id, now.node_id, revision, now.term)
 

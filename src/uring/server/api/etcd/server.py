@@ -1,4 +1,4 @@
-"""The port for etcd's clients."""
+"""The listening port for etcd clients."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ from uring.server.api.http.connection import UringChannel
 from uring.server.api.site import SiteFactory, UringSite
 
 PROGRESS_SECONDS = 5.0
-"""The interval of progress notifications that kubeadm sets for etcd."""
+"""The default interval between watch progress notifications, the same as kubeadm sets for etcd."""
 
 
 class EtcdChannel(UringChannel):
-    """A connection of an etcd client, which :class:`Http2Protocol` takes over for HTTP/2."""
+    """An etcd client's connection.  If it speaks HTTP/2, :class:`Http2Protocol` takes over."""
 
     requestFactory = JsonRequest
     progress_seconds: float
     _first = b""
-    """The first bytes, until they show the protocol."""
+    """The bytes received so far, buffered until they identify the HTTP version."""
     _is_http1 = False
 
     def dataReceived(self, data: bytes) -> None:
@@ -51,7 +51,7 @@ class EtcdChannel(UringChannel):
 
     def _pass_on(self, protocol: Http2Protocol) -> None:
         transport: Any = self.transport
-        transport.unregisterProducer()  # the new protocol registers itself
+        transport.unregisterProducer()  # The new protocol registers itself as the producer.
         if isinstance(transport, ProtocolWrapper):  # TLS
             transport.wrappedProtocol = protocol
         else:
@@ -61,7 +61,7 @@ class EtcdChannel(UringChannel):
         protocol.dataReceived(self._first)
 
     def _serve_plain(self, data: bytes) -> bytes:
-        return data  # the fast parser serves only REST
+        return data  # Skip the fast parser, which only serves the REST API.
 
 
 class EtcdFactory(SiteFactory):
@@ -79,9 +79,9 @@ class EtcdFactory(SiteFactory):
 
 @define(eq=False)
 class Publication:
-    """Stores the URL of this node in the keyspace as soon as there is a leader.
+    """Publishes this node's client URL in the keyspace as soon as there is a leader.
 
-    It does so again if the node is removed from the cluster, and then added again.
+    It publishes the URL again if the node is removed from the cluster and added back.
     """
 
     engine: Engine

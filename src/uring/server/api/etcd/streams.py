@@ -1,4 +1,4 @@
-"""The two sides of a call with a stream of responses."""
+"""The interfaces between a streaming call's handler (Receiver) and its transport (Stream)."""
 
 from __future__ import annotations
 
@@ -9,24 +9,25 @@ from uring.core.etcd_protocol.encoding import Message
 from uring.server.api.etcd.errors import EtcdError
 
 LOST_ELECTIONS = 3
-"""Election time-outs without a leader after which a stream ends if its client needs a leader."""
+"""How many election timeouts may pass without a leader before a stream that requires one
+is closed."""
 
 
 class Stream(Protocol):
     """Sends responses to the client."""
 
     needs_leader: bool
-    """Whether the client wants an error if there is no leader, instead of waiting for one."""
+    """Whether the client wants an error when there is no leader, instead of waiting for one."""
     is_json: bool
-    """Whether the responses are JSON, and not Protocol Buffers."""
+    """Whether responses are encoded as JSON rather than protobuf."""
 
     @property
     def progress_seconds(self) -> float:
-        """The time without events after which a watch with progress_notify gets the revision."""
+        """How long a progress_notify watch may be idle before it is sent the current revision."""
 
     @property
     def full(self) -> bool:
-        """Whether the client does not read.  :meth:`Receiver.resumed` is called when it does."""
+        """Whether the client has stopped reading.  See :meth:`Receiver.resumed`."""
 
     def send(self, response: Message) -> None: ...
 
@@ -36,17 +37,17 @@ class Stream(Protocol):
         """Send one large response, without joining its pieces."""
 
     def end(self, error: EtcdError | None = None) -> None:
-        """End the call.  Nothing is sent after this."""
+        """Finish the call, optionally with an error.  Nothing is sent afterward."""
 
 
 class Receiver(Protocol):
-    """Handles the requests of the client."""
+    """Handles the client's requests on a streaming call."""
 
     def received(self, request: Any) -> None:
-        """Handle a request.  Raises EtcdError or UringError, which end the call."""
+        """Handle a request.  Raising EtcdError or UringError closes the stream."""
 
     def resumed(self) -> None:
-        """Send more: the client reads again."""
+        """Called when the client resumes reading, so more can be sent."""
 
     def closed(self) -> None:
-        """Clean up: the client has ended the call, or has disconnected."""
+        """Called when the client cancels the call or disconnects."""

@@ -1,4 +1,4 @@
-"""etcd's service Watch: several watches on one stream."""
+"""etcd's Watch service, which multiplexes several watches on one stream."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ from uring.server.api.etcd.watch_events import (
 )
 
 WATCHES_MAX = 4096
-"""The most watches on one stream."""
+"""The maximum number of watches on one stream."""
 NO_WATCH = -1
-"""The ID in responses that do not belong to a watch, or that refuse one."""
+"""The watch ID in a response that applies to the whole stream, or that rejects a new watch."""
 
 
 @define(eq=False)
 class WatchStream:
-    """The watches of one call."""
+    """Manages the watches of one Watch call."""
 
     engine: Engine
     stream: Stream
@@ -55,11 +55,12 @@ class WatchStream:
                 watcher.close()
                 self._send(watch_id, canceled=True)
         elif all(each.is_up_to_date for each in self.watchers.values()):
-            # A progress request.  The response promises all events up to its revision.
+            # This is a progress request.  The response guarantees that every event up to its
+            # revision has been sent, so only reply if all watches are up to date.
             self._send(NO_WATCH)
 
     def _create(self, request: m.WatchCreateRequest) -> str:
-        """Start a watch, or return the reason why it is refused."""
+        """Start a watch.  Return the reason if it is rejected, or else an empty string."""
         name, end = bounds(request.key or b"\0", request.range_end)
         if end and end <= name:
             return "mvcc: watcher range is empty"
@@ -84,13 +85,17 @@ class WatchStream:
         return ""
 
     def waits_after(self, error: Exception) -> bool:
-        """Tell whether watches continue here after ``error``: there is no leader, or a new one."""
+        """Return whether watches should wait on this node after ``error`` instead of failing.
+
+        They wait if the error is temporary, because the cluster has no leader or has just changed
+        it.
+        """
         is_temporary = self.engine.is_member and not self.engine.is_current()
         may_wait = not self.stream.needs_leader or self.engine.is_current(LOST_ELECTIONS)
         return isinstance(error, Unavailable) and is_temporary and may_wait
 
     def end(self, error: Exception) -> None:
-        """End the stream and all its watches."""
+        """Close the stream and all of its watches with ``error``."""
         self.closed()
         if isinstance(error, Unavailable):
             self.stream.end(EtcdError(Code.UNAVAILABLE, str(translate(error))))
@@ -119,25 +124,28 @@ class Watcher:
     id: int
     selection: Selection
     next: int = field(init=False)
-    """The first revision that the client wants and has not got, as far as it is known."""
+    """The revision to start or resume the watch from.  Earlier events are unwanted or
+    already sent."""
     subscription: Subscription | None = field(default=None, init=False)
     _is_created: bool = field(default=False, init=False)
-    """Whether the client knows that the watch exists."""
+    """Whether the "created" response has been sent to the client."""
     _encoded_id: bytes = field(init=False)
     _parts: list[bytes] | None = field(default=None, init=False)
-    """The encoded events of a large revision so far; None between two revisions."""
+    """The events encoded so far for a revision that arrives in several parts, or else None."""
 
     def __attrs_post_init__(self) -> None:
         self.next = self.request.start_revision
         self._encoded_id = encode_id(self.id, self.selection.is_json)
 
     def start(self) -> None:
-        """Begin or continue the watch as soon as this node has the newest state."""
+        """Start or resume the watch.  If this node isn't up to date, retry once it is."""
         engine = self.owner.engine
-        # The watch includes all events of the range; others are filtered later.
+        # The engine watches by prefix, so use one that covers the whole range.  Events outside the
+        # range are filtered out later.
         watch = Watch(
             prefix=_common_prefix(self.selection.name, self.selection.end),
-            # A client may wait for a revision in the future, which the hub does not support.
+            # The watch hub doesn't support a start revision in the future.  In that case, watch
+            # from now on and let on_events() skip the early events.
             start=self.next if 0 < self.next <= engine.position().revision else None,
             progress=self.owner.stream.progress_seconds if self.request.progress_notify else 0.0,
             accepts_parts=True,
@@ -153,7 +161,7 @@ class Watcher:
         self.owner.engine.access.next_update().addCallback(self._start_again)
 
     def _start_again(self, result: None) -> None:
-        if self.owner.watchers.get(self.id) is self:  # the client has not cancelled it
+        if self.owner.watchers.get(self.id) is self:  # Skip a watch that the client has cancelled.
             try:
                 self.start()
             except Exception as error:
@@ -161,9 +169,10 @@ class Watcher:
 
     @property
     def is_up_to_date(self) -> bool:
-        """Whether the client has all events, and may be told the present revision.
+        """Whether the client has every event, so that it can be sent the current revision.
 
-        It would take a revision before its start for the point at which to resume.
+        This is false while the watch's start revision is in the future.  Clients resume from the
+        last revision they were sent, so they would resume from before their start revision.
         """
         is_live = self.subscription is not None and self.subscription.missing is None
         return is_live and self.request.start_revision <= self.owner.engine.position().revision
@@ -190,7 +199,7 @@ class Watcher:
             self._send(revision, created=True)
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
-        if batch[0].revision < self.next:  # the watch begins at a revision that was in the future
+        if batch[0].revision < self.next:  # Skip the events before the requested start revision.
             batch = [each for each in batch if each.revision >= self.next]
             if not batch:
                 return False
@@ -206,7 +215,10 @@ class Watcher:
         return bool(responses)
 
     def _on_part(self, batch: Sequence[Notification]) -> bool:
-        """Encode a part of a large revision.  etcd sends all its events together."""
+        """Encode one part of a large revision, and send the revision once it is complete.
+
+        etcd sends all of a revision's events together, so the parts are buffered.
+        """
         key = ("part", self.selection, len(batch))
         encoded = batch[0].encoded
         if key not in encoded:
@@ -220,20 +232,21 @@ class Watcher:
         return bool(parts)
 
     def compacted(self, revision: int, oldest: int) -> None:
-        """See Sink.  Called only for watches that can begin with a snapshot."""
+        """Required by Sink, but only called for watches that can start with a snapshot."""
 
     def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
-        """See Sink.  Called only for watches that can begin with a snapshot."""
+        """Required by Sink, but only called for watches that can start with a snapshot."""
 
     def progress(self, revision: int) -> None:
         if self.is_up_to_date:
             self._send(revision)
 
     def ended(self, error: UringError, resume: int | None) -> None:
-        """Continue when there is a leader again.  Otherwise, end the whole stream.
+        """Handle the end of the subscription.
 
-        Clients then resume all watches of the stream, at another node if necessary.  If only the
-        next changes of this watch were compacted, only this watch ends.
+        If the events that this watch needs next were compacted, cancel only this watch.  If the
+        leader is temporarily missing, resume once there is one.  Otherwise, close the whole stream,
+        which makes the client resume all of its watches, on another node if necessary.
         """
         oldest = self.owner.engine.position().oldest_revision
         self._parts = None
@@ -248,7 +261,7 @@ class Watcher:
 
 
 def _common_prefix(name: bytes, end: bytes) -> bytes:
-    """Return the longest prefix that all names in a range have."""
+    """Return the longest prefix that is shared by all key names in a range."""
     if not end or end == after(name):
         return name
     pairs = enumerate(zip(name, end, strict=False))

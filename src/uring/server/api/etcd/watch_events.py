@@ -1,4 +1,4 @@
-"""The responses with the events of a watch, which are encoded once for all equal watches."""
+"""Encodes watch responses.  Watches with the same options share the encoded result."""
 
 from __future__ import annotations
 
@@ -17,18 +17,22 @@ from uring.server.api.etcd.kv import to_kv
 from uring.server.api.etcd.response_header import header
 
 RESPONSE_BYTES = 1 << 20
-"""The most data of several transactions in one response.  Many clients accept at most 4 MiB."""
+"""The maximum size of a response that combines several transactions' events.  Many clients reject
+messages over 4 MiB."""
 
 Responses: TypeAlias = Sequence[tuple[bytes, bytes]]
-"""For each response, the data before and after the ID of the watch."""
+"""Encoded responses, each as the bytes before and after the position of the watch ID."""
 
 
 class Selection(NamedTuple):
-    """Everything but the ID in which the responses of two watches can differ."""
+    """The watch options that affect its responses.
+
+    Watches with equal selections get identical responses, except for the watch ID.
+    """
 
     name: bytes
     end: bytes
-    """The end of the range; empty for one key."""
+    """The exclusive end of the key range, or empty when watching a single key."""
     filters: frozenset[str]
     with_previous: bool
     may_split: bool
@@ -61,14 +65,14 @@ def encode_responses(
 
 
 def encode_part(selection: Selection, batch: Sequence[Notification]) -> list[bytes]:
-    """Return the events of a part of a large revision, for :func:`large_responses`."""
+    """Encode the events in one part of a large revision, for :func:`large_responses`."""
     return [_encode_events(selection, each) for each in _parts(_selected(selection, batch), True)]
 
 
 def large_responses(
     engine: Engine, selection: Selection, revision: int, watch_id: bytes, parts: Sequence[bytes]
 ) -> Iterator[list[bytes]]:
-    """Yield the responses with all ``parts`` of a revision, each as pieces that are not joined."""
+    """Yield the responses that carry a revision's ``parts``, each as a list of byte strings."""
     groups = [[each] for each in parts] if selection.may_split or not parts else [list(parts)]
     for group in groups:
         before, opening, closing = _envelope(engine, selection, revision, group is not groups[-1])
@@ -89,7 +93,7 @@ def _selected(selection: Selection, batch: Sequence[Notification]) -> list[Chang
 def _envelope(
     engine: Engine, selection: Selection, revision: int, is_fragment: bool
 ) -> tuple[bytes, bytes, bytes]:
-    """Return the data of a response before the ID, before the events, and after them."""
+    """Return a response's bytes before the watch ID, before the events, and after the events."""
     head = Response(header(engine, revision))
     if selection.is_json:
         return to_json(head)[:-1], b',"fragment":true' * is_fragment + b',"events":[', b"]}"
@@ -114,7 +118,7 @@ def _deleted(change: Change) -> KeyValue:
 
 
 def _encode_event(change: Change, with_previous: bool) -> bytes:
-    """Return the same as ``encode(WatchResponse(events=(_event(...),)))``, faster."""
+    """A faster equivalent of ``encode(WatchResponse(events=(_event(...),)))``."""
     item = change.kv
     previous = change.previous if with_previous else None
     new = encode(Event("DELETE", _deleted(change))) if item is None else encode_key(b"\x12", item)
@@ -123,7 +127,7 @@ def _encode_event(change: Change, with_previous: bool) -> bytes:
 
 
 def _parts(changes: Sequence[Change], may_split: bool) -> Iterator[list[Change]]:
-    """Yield the changes for each response.  Only with ``may_split``, transactions are split."""
+    """Group ``changes`` into responses.  A transaction is only split if ``may_split`` is true."""
     part = list[Change]()
     size = 0
     for _, group in groupby(changes, id if may_split else attrgetter("revision")):
