@@ -1,10 +1,10 @@
-// Buttons that change something: they ask first where work is interrupted, and tell the outcome.
+// Action buttons. They ask for confirmation before interrupting work, and report the outcome.
 
 import { $, button, having, icon, update, write } from "./page.js";
 import { accepted, ask, rights, Unreachable } from "./requests.js";
 
 const TOLD_MS = 6000;
-const SETTLE_MS = 700; // the keeper of partitions acts a moment after the request
+const SETTLE_MS = 700; // wait for the leader's partition keeper to act on the request
 let forget = 0;
 let isPreparing = false;
 
@@ -38,7 +38,7 @@ function objection(panel, prefix) {
 
 export const post = async (path, body) => accepted(await ask(path, { method: "POST", body: JSON.stringify(body) }));
 
-// A second click while the timers are counted must not open a second question.
+// Guards against a second click opening another confirmation dialog while prepare() is still counting timers.
 async function prepared(action) {
   isPreparing = true;
   try {
@@ -68,11 +68,12 @@ async function perform(panel, wanted) {
   setTimeout(() => panel.refresh(), SETTLE_MS);
 }
 
-// An action has a label and a subject, the path and body of its request, the prefix of the keys that it
-// changes, and a text for when it is done.  With a question and an effect, it has to be confirmed.
-// An action with several requests has a function send instead, which returns that text or { warning }.
-// A function prepare(progress) can supply these fields after the click, or an obstacle if there is nothing to do.
-// A button that is not available keeps its place in the order of the keyboard, and tells the reason.
+// Returns a button for an action. An action has a label, a subject, its request's path and body, the prefix
+// of the keys it changes, and a success message (done). If it has a question and an effect, the user must
+// confirm it. An action that needs several requests has a send() function instead, which returns the success
+// message or { warning }. An optional prepare(progress) runs after the click, and returns more of these
+// fields, or { obstacle } if there is nothing to do. An unavailable button stays in the tab order and
+// explains why it is unavailable.
 export function actionButton(panel, action) {
   const refusal = objection(panel, action.prefix);
   const made = button("small", () => refusal ? tell("bad", refusal) : perform(panel, action), action.label);

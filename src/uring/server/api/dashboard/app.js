@@ -1,5 +1,5 @@
-// The dashboard: asks its node once a second, and hears of changes over the WebSocket.
-// No build step, and nothing from elsewhere.  Each panel registers itself when it is imported.
+// The dashboard's entry point. It polls the node once a second, and receives changes over the WebSocket.
+// There is no build step and no external dependency. Each panel registers itself when it is imported.
 
 import "./assignments.js";
 import "./jobs.js";
@@ -25,7 +25,7 @@ let socket = null;
 let pause = 500;
 let changes = [];
 
-// -- changes, as they happen ---------------------------------------------------------------------
+// -- live updates --------------------------------------------------------------------------------
 
 function heard({ channel, msg }) {
   if (channel === "mring") return ringChanged(msg);
@@ -34,7 +34,7 @@ function heard({ channel, msg }) {
   if (changes.length > CHANGES_MAX) changes.shift();
 }
 
-// Changes of keys may be very many: they are sent only while somebody looks at them.
+// Key changes can be very frequent, so subscribe to them only while the live view is open.
 function watchKeys() {
   if (socket?.readyState !== WebSocket.OPEN) return;
   socket.send(JSON.stringify($("live").open ? { Subscribe: { channel: "kv" } } : { Unsubscribe: { channel: "kv" } }));
@@ -66,17 +66,17 @@ function connect() {
   };
 }
 
-// -- how things are ------------------------------------------------------------------------------
+// -- polling -------------------------------------------------------------------------------------
 
 let next = 0;
 let looking = false;
 let revision = -1;
 let askedAt = 0;
 let answeredAt = 0;
-let obstacle = ""; // why the node cannot tell the present state of the keys
-let silence = ""; // why it does not even tell its own state
+let obstacle = ""; // why the node can't provide current key data, if it can't
+let silence = ""; // why the node's own status is unavailable, if it is
 
-// An election, or a process that stands still for a moment, is no reason for a banner.
+// Show a finding only if the previous poll had it too, so that an election or a brief stall raises no banner.
 let before = null;
 
 function lasting(findings) {
@@ -92,7 +92,7 @@ function drawAll([status, cluster, { findings }, timeline]) {
   write("node", status.engine ? "the data is in etcd" : `seen by node ${status.id} (${roleText(status.role)})`);
   $("node").title = status.unavailable ?? "";
   write("footer", `uring ${status.version} · ${status.cluster ? `cluster ${status.cluster.slice(0, 8)}` : "no cluster"} · revision ${status.revision}`);
-  document.body.classList.toggle("stranger", !status.cluster); // which has nothing else to show
+  document.body.classList.toggle("stranger", !status.cluster); // a node without a cluster has nothing else to show
   document.body.classList.toggle("without-members", Boolean(status.engine));
   drawFindings(lasting(findings));
   if (!status.engine) {
@@ -106,7 +106,7 @@ function drawAll([status, cluster, { findings }, timeline]) {
   revision = status.revision;
 }
 
-// This goes on while a request hangs.
+// Runs on its own timer, so that data is marked as out of date even while a request hangs.
 function tick() {
   if ($("content").hidden) return;
   const reason = silence || (looking && Date.now() - askedAt > SILENT_MS ? "no answer" : "");
@@ -115,7 +115,7 @@ function tick() {
   drawHealth(problemsOfPanels(), reason || obstacle);
 }
 
-// A node's readiness, which needs no token.
+// Shows the node's failed readiness checks, which can be read without a token.
 async function drawReadiness() {
   const response = await fetch("/readyz", { cache: "no-store" });
   const failed = (await response.text()).split("\n").filter((line) => line.startsWith("[-]"));
@@ -133,7 +133,7 @@ function signedOut(error) {
   if (token()) write("refused", error.message);
   sessionStorage.removeItem("token");
   $("sign-out").hidden = $("read-only").hidden = true;
-  drawReadiness().catch(() => {}); // asked again in a second
+  drawReadiness().catch(() => {}); // retried in a second
 }
 
 function unreachable(error) {
@@ -177,7 +177,7 @@ $("access").addEventListener("submit", (event) => {
   sessionStorage.setItem("token", $("token").value.trim());
   $("token").value = "";
   write("refused", "");
-  socket.close(); // it begins anew, with the token
+  socket.close(); // it reconnects with the new token
   look();
 });
 $("sign-out").addEventListener("click", () => { sessionStorage.removeItem("token"); location.reload(); });

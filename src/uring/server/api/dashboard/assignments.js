@@ -1,4 +1,4 @@
-// Assignments: the items of each set with their owners, and a search for one item.
+// The assignments panel: each set's items and their owners, and a search for a single item.
 
 import { byName, counted, shortened, whole, workerLabel } from "./formats.js";
 import { stateTag, table } from "./job_parts.js";
@@ -8,17 +8,17 @@ import { accepted, look, read, readSets } from "./requests.js";
 
 const EVERY_MS = 5000;
 const SHOWN_MAX = 50;
-const ITEMS_OF_A_SET = 12, ITEMS_OF_ALL_SETS = 50; // each takes a request
+const ITEMS_OF_A_SET = 12, ITEMS_OF_ALL_SETS = 50; // each item shown costs a request
 const ERROR_CHARACTERS = 200;
 const search = $("item-search");
 
-// The keys of items and errors are assignments/SET/KIND/BITS/NAME.
+// Item and error keys have the form assignments/SET/KIND/BITS/NAME.
 async function namesIn(set, kind, limit) {
   const page = await read(`/kv?${new URLSearchParams({ prefix: `assignments/${set.name}/${kind}/`, limit })}`);
   return page.items.filter(({ key }) => typeof key === "string").map(({ key }) => key.split("/").slice(4).join("/")).filter(Boolean);
 }
 
-// Failing items come first.
+// Returns up to limit item names, with failing items first.
 async function someNames(set, limit) {
   const [failing, others] = await Promise.all([set.failing ? namesIn(set, "errors", limit) : [], namesIn(set, "items", limit)]);
   return [...new Set([...failing.sort(byName), ...others.sort(byName)])].slice(0, limit);
@@ -26,7 +26,7 @@ async function someNames(set, limit) {
 
 async function withItems(set, names) {
   const answers = await Promise.all(names.map((item) => look(`/assignments/${encodeURIComponent(set.name)}/owner?${new URLSearchParams({ item })}`)));
-  // A token that cannot read the partitions cannot see the owners, but it still gets the counts.
+  // A token that can't read partitions gets a 403 for the owners. Show the set's counts anyway.
   return { ...set, found: answers.filter(({ code }) => code !== 404 && (code !== 403 || search.value)).map(accepted) };
 }
 
@@ -64,7 +64,8 @@ function note({ item, sets, hasMore }) {
 function draw(data) {
   const sets = data?.sets ?? [];
   panel.problems = sets.filter(hasProblem).length;
-  // Most clusters have no items, so a token for other keys is no reason to show this card.
+  // Hide the card if no sets are readable. Most clusters have none, so a permission error isn't worth
+  // showing.
   panel.root.hidden = !sets.length;
   update($("assignment-list"), ...sets.map((set) => row(set, Boolean(data.item))));
   empty("assignments-note", data ? note(data) : "");

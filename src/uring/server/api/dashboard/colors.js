@@ -1,8 +1,8 @@
-// The colours of workers and of loads.  None of them is red, which stands for trouble.
+// Colors for workers and load levels. None is red, because red is reserved for problems.
 
 export const darkScheme = matchMedia("(prefers-color-scheme: dark)");
 
-// Neighbours differ in lightness, too, so that they can be told apart with any kind of colour vision.
+// Adjacent colors also differ in lightness, so that color-blind users can tell them apart.
 const OWNERS = ["#3274bc", "#f0b445", "#2f9e83", "#c98bc0", "#8cc7ee", "#6a5fc1", "#a9cf73", "#9a7b4f", "#1f5a78", "#e9d9a0"];
 const GOLDEN_ANGLE = 137.508;
 const HUES = { first: 45, count: 255 };
@@ -16,16 +16,16 @@ export function ownerColor(slot) {
   return `hsl(${Math.round(HUES.first + slot * GOLDEN_ANGLE % HUES.count)} 48% ${[46, 58, 70][slot % 3]}%)`;
 }
 
-// From the lightest load to the heaviest.
+// Returns the load colors for the current theme, from the lowest load to the highest.
 export const loadColors = () => darkScheme.matches ? LOADS.dark : LOADS.light;
 
-// Black or white, whichever can be read on a colour of the form #rrggbb.
+// Returns black or white, whichever is more readable on the given #rrggbb background.
 export function inkOn(color) {
   const [red, green, blue] = [1, 3, 5].map((start) => (parseInt(color.slice(start, start + 2), 16) / 255) ** 2.2);
   return 0.2126 * red + 0.7152 * green + 0.0722 * blue > 0.2 ? "#0b1016" : "#ffffff";
 }
 
-// Gives each name a colour, which it keeps while others come and go.
+// Assigns each name a color that stays the same as other names are added and removed.
 export class Palette {
   #slots = new Map();
 

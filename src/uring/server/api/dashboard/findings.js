@@ -1,4 +1,4 @@
-// The problems of the cluster and their remedies, in the words of `uring doctor`.
+// Shows the cluster's problems and how to fix them, with the same wording as `uring doctor`.
 
 import { capital, counted } from "./formats.js";
 import { $, button, element, icon, update, write } from "./page.js";
@@ -6,7 +6,7 @@ import { showNextProblem } from "./problems.js";
 
 const URGENT = new Set(["no-quorum", "no-leader", "not-a-member", "wiped-member", "wrong-cluster", "wrong-disk", "id-taken", "unreachable"]);
 const SHOWN_MAX = 5;
-const made = new Map(); // by what is found: the element, so that it stays open and its text selected
+const made = new Map(); // each finding's element, reused so that it stays expanded and keeps its text selection
 let current = [];
 
 async function copy(code, control) {
@@ -15,7 +15,7 @@ async function copy(code, control) {
   getSelection().removeAllRanges();
   getSelection().addRange(range);
   try {
-    // Browsers offer the clipboard only to pages that come by HTTPS or from this machine.
+    // The Clipboard API is only available on HTTPS pages and on localhost.
     if (navigator.clipboard) await navigator.clipboard.writeText(code.textContent);
     else document.execCommand("copy");
     control.textContent = "Copied";
@@ -75,7 +75,8 @@ export function drawFindings(findings) {
   }
 }
 
-// Panels show their own problems, which count here, too.  An obstacle keeps them from being up to date.
+// Draws the overall health badge, which also counts the problems that panels show. obstacle is the reason why
+// the panels' data is out of date, if it is.
 export function drawHealth(problemsOfPanels, obstacle) {
   const urgent = current.find((finding) => URGENT.has(finding.name));
   const count = current.length + problemsOfPanels;

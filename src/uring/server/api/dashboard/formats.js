@@ -1,4 +1,4 @@
-// Numbers, times, names and values, as people read them.
+// Formats numbers, times, names and values for display.
 
 const COMPACT = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
 const TIME = new Intl.DateTimeFormat([], { timeStyle: "medium", hourCycle: "h23" });
@@ -12,7 +12,7 @@ export const figure = (value) => value && value < 0.001 ? value.toExponential(0)
 export const counted = (number, noun, plural = `${noun}s`) => `${whole(number)} ${number === 1 ? noun : plural}`;
 export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-// "worker-2" comes before "worker-10".
+// Natural sort order: "worker-2" comes before "worker-10".
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 
 export const shortened = (text, length = 60) => text.length > length ? `${text.slice(0, length - 1)}…` : text;
@@ -22,7 +22,7 @@ export function listed(names, most = 3) {
   return names.slice(0, most).map((name) => shortened(name)).join(", ") + more;
 }
 
-// A worker without a name is called by the number of its lease, which tells a person nothing.
+// An unnamed worker's name defaults to its lease ID, which means nothing to a user. Show host:pid instead.
 export function workerLabel({ id, name, host, pid }) {
   const isUnnamed = id === undefined ? /^\d+$/.test(name) : name === `${id}`;
   return isUnnamed && host ? `${host}:${pid}` : name;
@@ -41,20 +41,20 @@ export function duration(seconds) {
   return `${Math.max(0, Math.round(seconds / length))} ${name}`;
 }
 
-// To the millisecond, which is what the cluster stores.
+// Formats a duration to the millisecond, which is the precision that the cluster stores.
 export function exactDuration(seconds) {
   if (seconds < 1) return `${whole(1000 * seconds)} ms`;
   const hours = Math.floor(seconds / 3600), minutes = Math.floor(seconds / 60) % 60;
   return `${hours ? `${whole(hours)} h ` : ""}${minutes ? `${minutes} min ` : ""}${(seconds % 60).toFixed(3)} s`;
 }
 
-// For how long a lock or a lease is held.  With etcd as the engine, this is not known.
+// Formats how long a lock or lease has been held. With the etcd engine, the exact age is unknown.
 export const age = ({ seconds, exact }) => exact ? duration(seconds) : seconds ? `> ${duration(seconds)}` : "";
 
-// When that was, on the clock of this machine.
+// Formats the time that was secondsAgo seconds ago, by the browser's clock.
 export const moment = (secondsAgo) => timeOf(Date.now() / 1000 - secondsAgo);
 
-// A time in seconds since 1970; with the day where that is not today.
+// Formats a Unix timestamp as a time of day, and adds the date unless it is today.
 export function timeOf(seconds) {
   const at = new Date(1000 * seconds);
   if (Number.isNaN(at.getTime())) return "-";
@@ -72,8 +72,8 @@ export function shown(value) {
   return typeof value === "string" ? value : JSON.stringify(value);
 }
 
-// Keys that are not UTF-8 come as base64.
+// The API returns keys that aren't valid UTF-8 as base64.
 export const keyText = (key) => typeof key === "string" ? key : `base64 ${key.base64}`;
 
-// "PreCandidate" as people write it.
+// Formats a role for display: "PreCandidate" becomes "Pre-candidate".
 export const roleText = (role) => role.replace(/([a-z])([A-Z])/g, (_, one, other) => `${one}-${other.toLowerCase()}`);

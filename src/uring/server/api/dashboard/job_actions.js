@@ -1,4 +1,4 @@
-// The buttons that steer schedules and timers.
+// The action buttons for individual schedules and timers.
 
 import { actionButton } from "./actions.js";
 import { shortened } from "./formats.js";

@@ -1,4 +1,5 @@
-// One schedule or timer: its state and the reason for it, its buttons, its data and its history.
+// The detail view of a schedule or timer: its state with an explanation, its actions, its data and its
+// history.
 
 import { counted, duration, exactTime, timeOf } from "./formats.js";
 import { scheduleButtons, schedulePath, setPath, timerButtons } from "./job_actions.js";
@@ -97,7 +98,7 @@ function draw(data, panel) {
   update($("job-state"), state && stateTag(state));
   update($("job-actions"), ...buttons);
   update($("job-body"), ...body);
-  if (hadFocus && document.activeElement === document.body) $("h-job").focus({ preventScroll: true }); // its button is gone
+  if (hadFocus && document.activeElement === document.body) $("h-job").focus({ preventScroll: true }); // the focused button was removed
 }
 
 export const detailPanel = new Panel("job", 2000, readJob, draw);

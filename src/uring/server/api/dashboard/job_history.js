@@ -1,4 +1,4 @@
-// The attempts of one job: a chart of their durations and failures, and a list with their tracebacks.
+// A job's attempts: a chart of their durations and failures, and a list with their tracebacks.
 
 import { exactDuration, exactTime, timeOf } from "./formats.js";
 import { stateTag } from "./job_parts.js";
@@ -30,7 +30,7 @@ function entry({ outcome, due, attempt, process, started, duration, error, trace
   return having(made, { "data-key": `${started} ${attempt}` });
 }
 
-// The newest traceback is open, unless the page shows it already.
+// Expands the newest traceback, unless it is already shown elsewhere on the page.
 export function attemptList(history, shownTraceback) {
   const newest = history.find(({ traceback }) => traceback);
   return element("ol", "runs", ...history.map((each) => entry(each, each === newest && each.traceback !== shownTraceback)));

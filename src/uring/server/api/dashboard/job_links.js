@@ -1,4 +1,4 @@
-// The addresses of the page for jobs.  They have the search and the chosen job, so that they can be shared.
+// URLs for the jobs page. They include the search and the selected job, so that users can share them.
 
 const HASH = "#jobs";
 const FIELDS = ["show", "set", "q", "within", "state", "schedule", "timer"];
@@ -10,13 +10,13 @@ export function jobsLink(fields = {}) {
   return query.size ? `${HASH}?${query}` : HASH;
 }
 
-// The fields of the current address; "" for those that it does not have.
+// Returns the fields of the current URL, with "" for any that are missing.
 export function route() {
   const query = new URLSearchParams(isOnJobs() ? location.hash.slice(HASH.length) : "");
   return Object.fromEntries(FIELDS.map((name) => [name, query.get(name) ?? ""]));
 }
 
-// "list", "schedule" or "timer"; "" on the other page.
+// Returns the current view: "list", "schedule" or "timer", or "" if the jobs page isn't shown.
 export function view() {
   const { schedule, set, timer } = route();
   return !isOnJobs() ? "" : schedule ? "schedule" : set && timer ? "timer" : "list";

@@ -1,4 +1,4 @@
-// What the lists and the details of schedules and timers have in common.
+// Components shared by the list and detail views of schedules and timers.
 
 import { duration, exactTime, timeOf } from "./formats.js";
 import { button, element, having, icon } from "./page.js";
@@ -22,7 +22,7 @@ export function timetable({ cron, every, zone }) {
   return cron ? `${cron} ${zone}` : every ? `every ${every % 60 ? `${every} s` : `${every / 60} min`}` : "once";
 }
 
-// Each row is a key and its cells.  A narrow window shows the heads beside the cells.
+// Each row is [key, ...cells]. In a narrow window, the column headings appear next to each cell.
 export function table(label, heads, rows) {
   const cell = (content, place) => having(element("td", null, content), { "data-label": heads[place], "data-none": content ? null : "" });
   const row = ([key, ...cells]) => having(element("tr", null, ...cells.map(cell)), { "data-key": key });
@@ -30,7 +30,7 @@ export function table(label, heads, rows) {
   return rows.length > 0 && having(element("table", "cards", head, element("tbody", null, ...rows.map(row))), { "aria-label": label });
 }
 
-// A button without an action keeps the focus, which a disabled one would lose.
+// Unavailable buttons use aria-disabled rather than disabled, so that they don't lose the keyboard focus.
 export function pager(subject, text, previous, next, nextLabel = "Next page") {
   const turn = (label, act) => having(button("small", act || null, label), { "aria-label": `${label} of ${subject}`, "aria-disabled": act ? null : "true" });
   return Boolean(previous || next) && element("p", "actions pager", element("span", "muted", text), turn("Previous page", previous), turn(nextLabel, next));

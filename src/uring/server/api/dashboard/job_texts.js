@@ -1,4 +1,4 @@
-// A job's data and tracebacks, laid out for reading.
+// Pretty-prints a job's data and tracebacks.
 
 import { counted } from "./formats.js";
 import { element, having } from "./page.js";
@@ -15,7 +15,7 @@ export function folded(title, content, isOpen) {
   return content && having(element("details", null, element("summary", null, title), content), { "data-key": title, open: isOpen ? "" : null });
 }
 
-// The text is not parsed, because JavaScript would round its large numbers.
+// Indents the JSON text without parsing it, because JSON.parse would round large numbers.
 export function dataBlock(text) {
   let depth = 0;
   const lineBreak = (step) => {
@@ -30,7 +30,8 @@ export function dataBlock(text) {
   }));
 }
 
-// The first frame is the job's.  An application may be installed like a library, so its package counts as its own.
+// Filters library frames out of a traceback. The application may itself be installed like a library, so the
+// package of the first frame, which is the job's function, counts as application code.
 function withoutLibraries(text) {
   const frames = [...text.matchAll(FRAME)];
   const ownPackage = frames[0]?.[2].match(INSTALLED_PACKAGE)?.[0];

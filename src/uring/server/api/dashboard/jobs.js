@@ -1,4 +1,4 @@
-// The page for jobs: shows the list or the job that the address names, and puts the search into the address.
+// The jobs page. It shows the list or job that the URL selects, and keeps the search in the URL.
 
 import { capital } from "./formats.js";
 import { detailPanel } from "./job_details.js";
@@ -13,7 +13,7 @@ const KINDS = ["", "schedules", "timers"];
 const STATES = ["", "waiting", "running", "limited", "late", "failed", "retrying", "given_up", "paused", "succeeded", "cancelled"];
 let shownView = "";
 
-// Typing and filtering add no steps to the browser's history.
+// Use replaceState so that typing and filtering don't add entries to the browser history.
 function search(changes) {
   history.replaceState(null, "", jobsLink({ ...route(), ...changes }));
   follow();

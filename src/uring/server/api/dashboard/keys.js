@@ -1,5 +1,5 @@
-// Keys by folders, with an editor.  A change names the revision that it replaces, so nobody's
-// change is overwritten without being seen.
+// The key browser and editor. Every write is conditional on the revision that was loaded, so it can't
+// silently overwrite someone else's change.
 
 import { keyText, moment, shown } from "./formats.js";
 import { $, button, element, empty, having, icon, update, write } from "./page.js";
@@ -8,11 +8,11 @@ import { ask, look, read, rights } from "./requests.js";
 
 const PAGE = 50;
 let folder = "";
-let cursors = [""]; // of this page and those before it
+let cursors = [""]; // the cursors of the current page and all earlier pages
 let isSaving = false;
-let opened = null; // the item in the editor as it was read; a revision of 0 for a new key
-let before = ""; // its value as the textarea shows it, where every line ends with "\n"
-let lineEnd = "\n"; // in the stored value
+let opened = null; // the item in the editor, as it was loaded; a new key has revision 0
+let before = ""; // the loaded value as the textarea shows it, with line endings normalized to "\n"
+let lineEnd = "\n"; // the line ending that the stored value uses
 
 // -- the list ------------------------------------------------------------------------------------
 
@@ -45,8 +45,8 @@ function drawEntries({ items, folders = [], parent }) {
     const short = text.startsWith(parent) ? text.slice(parent.length) : text;
     const made = item
       ? entry("key", short || "(the folder's own name)", shown(item.value).slice(0, 80), () => edit(item), opened?.key === name)
-      : entry("folder", short, "", () => { open(name); $("path").lastChild.focus(); }); // this entry is about to vanish
-    made.firstChild.disabled = text !== name; // the editor and the path take texts only
+      : entry("folder", short, "", () => { open(name); $("path").lastChild.focus(); }); // move the focus, because this entry is about to be removed
+    made.firstChild.disabled = text !== name; // the editor and the path only support UTF-8 keys
     return having(made, { "data-key": text });
   }));
 }
@@ -105,7 +105,7 @@ async function current(key) {
   return code === 200 ? body : code === 404 ? { key, value: "", revision: 0 } : null;
 }
 
-// Somebody else has changed the key that is open: take it over, unless there is something to lose.
+// If someone else has changed the open key, load the new value. If there are unsaved edits, show a conflict.
 async function follow() {
   if (!opened?.revision || !$("conflict").hidden || isSaving) return;
   const now = await current(opened.key);
@@ -129,7 +129,7 @@ function request(method, value) {
   const headers = { "Idempotency-Key": `${Date.now()} ${Math.random()}` };
   if (opened.revision) headers["If-Match"] = `"${opened.revision}"`;
   else headers["If-None-Match"] = "*";
-  // Without its lease a key would stay for ever: a lock that nobody can release.
+  // Keep the key's lease. Without it the key would never expire, which could leave a lock held forever.
   const lease = method === "PUT" && opened.lease ? `?lease=${opened.lease}` : "";
   return ask(`/kv/${encodeURIComponent($("key").value)}${lease}`, { method, headers, body: method === "PUT" ? value : undefined });
 }
@@ -149,7 +149,7 @@ async function store(method) {
     } else {
       const typed = $("value").value;
       edit(method === "PUT" ? { key, value, revision: body.revision, lease: opened.lease } : { key, value: "", revision: 0 });
-      if (typed !== text) $("value").value = typed; // meanwhile
+      if (typed !== text) $("value").value = typed; // keep what the user typed during the save
       write("outcome", `${method === "PUT" ? "saved" : "deleted"} at ${moment(0)}`, "good");
     }
   } catch (error) {
@@ -162,7 +162,7 @@ async function store(method) {
 let sure = 0;
 
 function remove() {
-  if (performance.now() > sure) { // ask once more, for some seconds
+  if (performance.now() > sure) { // require a second click within four seconds
     sure = performance.now() + 4000;
     write("remove", "Really delete?", "bad");
     setTimeout(() => write("remove", "Delete", ""), 4000);

@@ -1,4 +1,4 @@
-// Groups, and the leases that programs keep for their own keys.  Other leases have panels of their own.
+// Groups, and the leases that applications use for their own keys. Other leases appear in other panels.
 
 import { age, counted, duration, keyText, whole } from "./formats.js";
 import { $, clipped, element, empty, having, icon, update } from "./page.js";
@@ -6,7 +6,7 @@ import { Panel } from "./panels.js";
 import { readPages, rights } from "./requests.js";
 
 const READ_MAX = 2000;
-const PAGES_MAX = 40; // those of etcd are short
+const PAGES_MAX = 40; // the etcd engine returns small pages
 const SHOWN_MAX = 100;
 
 function row(key, sign, name, text, time) {
@@ -27,7 +27,7 @@ function plain(lease) {
   return row(lease.id, "key", key ? `${keyText(key)}${more}` : "no keys", `lease ${lease.id} · ttl ${duration(lease.ttl)}`, age(lease));
 }
 
-// A lease whose keys are all hidden belongs to uring itself.
+// Excludes leases whose keys are all hidden, because those are uring's internal leases.
 const isPlain = (lease) => !lease.purpose && (lease.keys.length || !lease.key_count);
 
 function draw(data) {

@@ -13,7 +13,7 @@ const TURNS_MAX = 50;
 const PAGES_MAX = 5;
 let showsAll = false;
 
-const who = (turn) => turn.value || `token ${turn.token}`; // etcd's clients store no value
+const who = (turn) => turn.value || `token ${turn.token}`; // etcd clients don't store a value
 
 function breakButton(lock, turn, isHolder) {
   if (typeof lock.name !== "string") return null;
@@ -59,7 +59,7 @@ function row(lock) {
 
 async function read() {
   const { items, isWhole } = await readPages("/locks", "locks", (_, pages) => pages >= PAGES_MAX);
-  const locks = [...new Map(items.map((lock) => [keyText(lock.name), lock])).values()]; // a lock can be on several pages
+  const locks = [...new Map(items.map((lock) => [keyText(lock.name), lock])).values()]; // remove duplicates: a lock can appear on several pages
   locks.sort((one, other) => !one.waiters.length - !other.waiters.length || byName(keyText(one.name), keyText(other.name)));
   return { locks, isWhole };
 }

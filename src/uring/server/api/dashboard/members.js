@@ -1,4 +1,4 @@
-// The members, and how fast they write.
+// The table of cluster members, and the write rate and latency.
 
 import { bytes, duration, figure, moment, roleText, whole } from "./formats.js";
 import { $, element, icon, shape, update, write } from "./page.js";
@@ -29,8 +29,9 @@ function cell(label, value, title) {
   return made;
 }
 
-// Reports are up to a second old, so a node is compared with what others had applied at that time.
-let points = []; // [when, applied] of every report in the last seconds
+// Recent reports, used to compute a node's lag. A report can be up to a second old, so it is compared with
+// what the other nodes had applied at that time rather than now.
+let points = []; // [time, applied index] for each report from the last few seconds
 
 function behind(node) {
   const when = performance.now() - 1000 * node.age;
@@ -47,7 +48,7 @@ function row(node, versions) {
   if (versions > 1 && node.version) name.append(" ", element("span", "muted", node.version));
   const ms = (value, digits) => value === undefined ? undefined : `${value.toFixed(digits)} ms`;
   const role = element("td", null, roleOf(node, state));
-  if (state === "away") node = { disk_free: node.disk_free }; // what it last said of the rest is over
+  if (state === "away") node = { disk_free: node.disk_free }; // its other values are stale
   return element("tr", state === "away" ? "old" : null,
     name, role,
     cell("Behind", node.applied_index === undefined ? undefined : whole(behind(node)), "Log entries that it has not applied yet"),
@@ -100,8 +101,8 @@ function push(values, value) {
   if (values.length > POINTS) values.shift();
 }
 
-// All clients' writes: how many, by what the most advanced node has applied; how long they took, by
-// the nodes that they were sent to.
+// Measures the writes of all clients. The rate comes from the node that has applied the most, and the latency
+// from the nodes that received the writes.
 export function measure(nodes) {
   const now = new Map(nodes.filter((node) => node.commits !== undefined).map((node) => [node.id, node]));
   const at = performance.now();

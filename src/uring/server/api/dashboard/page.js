@@ -1,5 +1,5 @@
-// Making elements, and changing them in place.
-// Data from the cluster is only ever set as text, never as markup.
+// Helpers for creating DOM elements and updating them in place. Data from the cluster is always inserted as
+// text, never as HTML.
 
 import { moment } from "./formats.js";
 
@@ -7,13 +7,15 @@ export const $ = (id) => document.getElementById(id);
 const SVG = "http://www.w3.org/2000/svg";
 const LINES_MAX = 100;
 const HANDLERS = ["onclick", "onpointerenter", "onpointerleave"];
-// Control characters, and those that reverse the text after them, with which a name could pose as another.
+// Control characters and bidirectional overrides. They are escaped so that one name can't impersonate
+// another.
 const INVISIBLE = /[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g;
 
 const visible = (text) => text.replace(INVISIBLE, (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, "0")}`);
 const present = (children) => children.filter((child) => child || child === 0).map((child) => child instanceof Node ? child : visible(`${child}`));
 
-// element("td", "number", "1", icon("ok")): a name, a class or null, and the children; null, false and "" are left out.
+// Creates an element from a tag name, a class (or null) and children, as in element("td", "number", "1",
+// icon("ok")). Children that are null, false or "" are skipped.
 export function element(name, kind, ...children) {
   const made = document.createElement(name);
   if (kind) made.className = kind;
@@ -21,11 +23,11 @@ export function element(name, kind, ...children) {
   return made;
 }
 
-// Sets attributes and handlers, and returns the element.  Null and undefined are left out.
+// Sets attributes and event handlers, and returns the element. Null and undefined attributes are skipped.
 export function having(made, attributes) {
   for (const [name, value] of Object.entries(attributes)) {
     if (HANDLERS.includes(name)) made[name] = value;
-    else if (name === "style") made.style.cssText = value; // the content security policy forbids the attribute
+    else if (name === "style") made.style.cssText = value; // the content security policy forbids the style attribute
     else if (value !== null && value !== undefined) made.setAttribute(name, value);
   }
   return made;
@@ -35,7 +37,7 @@ export const button = (kind, onclick, ...children) => having(element("button", k
 
 export const link = (href, text) => having(element("a", "link", text), { href });
 
-// A text of one line that is cut off where it is too long.
+// Returns a single line of text that is truncated if too long, with the full text as a tooltip.
 export const clipped = (kind, text) => having(element("span", kind ? `clip ${kind}` : "clip", text), { title: text });
 
 export function shape(name, attributes, title) {
@@ -50,8 +52,8 @@ export function icon(name, kind) {
   return made;
 }
 
-// Gives parent these children.  The elements that it has are kept where possible, so that the focus, a
-// selection and an open <details> survive.  Elements with the same data-key stand for the same thing.
+// Updates parent to have the given children. Existing elements are reused where possible, which preserves the
+// focus, text selection and open <details>. Old and new elements are matched by their data-key.
 export function update(parent, ...children) {
   const focused = document.activeElement;
   merge(parent, present(children).map((child) => child instanceof Node ? child : new Text(child)));
@@ -90,13 +92,13 @@ function imitate(old, model) {
   return old;
 }
 
-// Sets a text only where it changes: what a reader has selected stays selected.
+// Sets an element's text and class only if they have changed, which preserves the user's text selection.
 export function write(id, text, kind) {
   update($(id), text);
   if (kind !== undefined && $(id).className !== kind) $(id).className = kind;
 }
 
-// Shows an empty state in the place of what there is none of; nothing for a text of "".
+// Shows an empty-state message, or hides it if text is "".
 export function empty(id, text) {
   write(id, text);
   $(id).hidden = !text;

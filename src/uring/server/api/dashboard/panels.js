@@ -1,4 +1,4 @@
-// A panel reads its data again and again, and says so when that has failed or takes too long.
+// A panel polls for its data, and marks it as out of date if a read fails or takes too long.
 
 import { moment } from "./formats.js";
 import { $, element, icon, update } from "./page.js";
@@ -6,9 +6,9 @@ import { Refused, SignInNeeded, Unreachable } from "./requests.js";
 
 const LATE_MS = 5000;
 const PAUSE_MS_MIN = 500, PAUSE_MS_MAX = 15_000;
-const BUSY_SHARE = 0.1; // of the time, a panel lets the node and the browser work for it
+const BUSY_SHARE = 0.1; // the largest fraction of time that a panel may keep the node and the browser busy
 const panels = [];
-let obstacle = ""; // why nothing that the node tells of the keys is current
+let obstacle = ""; // why the node's key data is out of date, if it is
 
 function reasonOf(error) {
   if (error instanceof Unreachable) return "no answer";
@@ -16,7 +16,7 @@ function reasonOf(error) {
   return error.status === 503 ? "the node is unavailable" : error.message;
 }
 
-// Says in all elements of the class "age" below root that they are out of date, or nothing without a reason.
+// Shows an "Out of date" badge in every .age element under root, or clears the badges if reason is empty.
 export function markOutdated(root, reason, readAt) {
   root.classList.toggle("outdated", Boolean(reason));
   for (const badge of root.querySelectorAll(".age")) {
@@ -25,10 +25,10 @@ export function markOutdated(root, reason, readAt) {
 }
 
 export class Panel {
-  data = null; // what was read last; null before that, and if the token does not allow it
+  data = null; // the latest data; null before the first read, or if the token lacks permission
   error = null;
-  outdated = ""; // the reason
-  problems = 0; // set by draw: they count where the health of the whole is judged
+  outdated = ""; // why the data is out of date, if it is
+  problems = 0; // set by draw(), and counted in the overall health badge
   #readAt = 0;
   #dueAt = 0;
   #isReading = false;
@@ -44,23 +44,23 @@ export class Panel {
     panels.push(this);
   }
 
-  // Shows the same data in another place, too.  That is not marked as out of date if its id is null.
+  // Registers another view of the same data. If id is null, the view is never marked as out of date.
   alsoDraw(id, draw) {
     this.#views.push([$(id), draw]);
   }
 
-  // A text for the place of the data, while there is none.
+  // The placeholder text to show while there is no data.
   get absence() {
     if (this.error?.status === 403) return "This token does not give access to them.";
     return this.error ? `They cannot be read now: ${reasonOf(this.error)}.` : "Loading …";
   }
 
-  // The data has changed: reads soon, but not more often than the node and the browser can afford.
+  // Call this when the data has changed. It schedules an early read, throttled to limit the load.
   hurry() {
     this.#isHurried = true;
   }
 
-  // Reads at once, or again after the read that is under way.
+  // Reads immediately, or if a read is in flight, again as soon as it finishes.
   async refresh() {
     this.#isWanted = true;
     if (this.#isReading) return;
@@ -121,7 +121,8 @@ export function refreshPanels() {
   for (const panel of panels) panel.refresh();
 }
 
-// A member of etcd without a quorum still answers, so a successful read alone does not show that data is current.
+// reason says why all data is out of date, if it is. Panels can't detect this from their own reads, because
+// an etcd member without a quorum still serves them.
 export function tickPanels(reason, mayRead) {
   obstacle = reason;
   for (const panel of panels) panel.tick(mayRead);

@@ -1,4 +1,4 @@
-// An operator's actions on a set of partitions; see actionButton in actions.js.
+// Operator actions on a partition set. See actionButton in actions.js.
 
 import { counted, shortened } from "./formats.js";
 
@@ -30,7 +30,7 @@ export function pause(set, number) {
   });
 }
 
-// With the label "Retry now", this is for partitions that were set aside.
+// Resumes paused partitions. With the label "Retry now", it is also used for partitions that were set aside.
 export function resume(set, numbers, label = "Resume") {
   const subject = numbers.length === 1 ? `partition ${numbers[0]}` : counted(numbers.length, "partition");
   return action(set, "resume", { partitions: numbers }, { label, subject, done: `The work on ${subject} starts again.` });

@@ -1,4 +1,4 @@
-// The card of one set of partitions.  It keeps what the reader has chosen while the data changes.
+// The card for one partition set. It preserves the user's selection when the data is refreshed.
 
 import { actionButton } from "./actions.js";
 import { loadColors, Palette } from "./colors.js";
@@ -11,8 +11,8 @@ import { noticesOf } from "./partition_notices.js";
 import { expand, STATES } from "./partition_states.js";
 import { processText, WorkerTable } from "./partition_workers.js";
 
-const FEW_WORKERS = 3; // their table leaves room for the chart
-const GROUPED_FROM = 11; // with so many workers, colours alone no longer show who has what
+const FEW_WORKERS = 3; // with this few workers, the table leaves room for the chart
+const GROUPED_FROM = 11; // from this many workers on, group the map by owner, because colors aren't enough
 
 export class PartitionCard {
   set = null;
@@ -23,7 +23,7 @@ export class PartitionCard {
   #chosen = null;
   #pointed = null;
   #byLoad = false;
-  #isGrouped = null; // unless the reader has decided, it depends on the number of workers
+  #isGrouped = null; // the user's choice, or null to decide by the number of workers
   #source = null;
   #counts = new CountHistory();
 
@@ -39,7 +39,7 @@ export class PartitionCard {
   #body = element("div", "body",
     this.#controls, this.#map.root,
     element("div", "inspector", element("label", null, "Partition", this.#number), this.#details),
-    this.#notices, // below the map, which must not move under the mouse
+    this.#notices, // placed below the map, so that new notices don't shift it under the mouse
     element("div", "below", this.#workers.root, this.#chart, this.#moves));
   root = element("article", "card set", this.#header, this.#body);
 
@@ -82,7 +82,7 @@ export class PartitionCard {
     return this.notices.filter(({ isIntended }) => !isIntended).length;
   }
 
-  // -- what the reader chooses ---------------------------------------------------------------------
+  // -- user selection ------------------------------------------------------------------------------
 
   chooseWorker(name) {
     this.chosenWorker = this.chosenWorker === name ? null : name;
@@ -108,7 +108,7 @@ export class PartitionCard {
     this.#drawDetails();
   }
 
-  // -- the parts -----------------------------------------------------------------------------------
+  // -- rendering -----------------------------------------------------------------------------------
 
   #drawHeader() {
     const { set, panel } = this;
@@ -117,7 +117,7 @@ export class PartitionCard {
     const about = `${counted(set.count, "partition")} · ${counted(set.workers.length, "worker")} · balanced by ${set.balance}`;
     const served = set.served === set.count ? "All served" : `${whole(set.served)} of ${whole(set.count)} served`;
     const [kind, sign] = !set.served ? ["bad", "bad"] : this.problems ? ["warn", "warn"] : set.served < set.count ? ["muted", "pause"] : ["good", "ok"];
-    // Without a quorum, workers stop when their leases run out, so what was read last says nothing about now.
+    // Don't show a stale state as current: without a quorum, workers stop as soon as their leases expire.
     const state = panel.outdated ? element("span", "pill muted", icon("away"), "State unknown") : element("span", `pill ${kind}`, icon(sign), served);
     update(this.#header, element("h3", null, title), state, element("span", "muted about", about), element("span", "age"));
   }

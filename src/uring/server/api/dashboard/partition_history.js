@@ -1,10 +1,10 @@
-// The past of a set of partitions: the load of its workers over time, and the recent moves.
+// A partition set's history: worker load over time, and recent moves.
 
 import { duration, figure, listed, timeOf, whole } from "./formats.js";
 import { clipped, element, having, shape } from "./page.js";
 import { partitionsText } from "./partition_states.js";
 
-const COLORED_MAX = 10; // with more workers, only the one that is pointed at has its colour
+const COLORED_MAX = 10; // with more workers than this, only the highlighted one is drawn in color
 const SAMPLES_MAX = 60;
 const SPAN_SECONDS_MIN = 60;
 const WIDTH = 1000, HEIGHT = 100;
@@ -15,7 +15,8 @@ const REASONS = {
   trial: "trial of a suspect", retry: "retry",
 };
 
-// Nodes keep a history only of measured loads.  Otherwise, the page notes the numbers of partitions.
+// Records each worker's partition count over time in the browser. It is the fallback for sets without
+// measured loads, for which nodes keep no history.
 export class CountHistory {
   #samples = [];
 
@@ -25,7 +26,7 @@ export class CountHistory {
     this.#samples = [...this.#samples, { time: set.now, counts }].slice(-SAMPLES_MAX);
   }
 
-  // In the form of the history that a node sends.
+  // Returns the samples in the same format as the history from a node.
   get history() {
     const names = new Set(this.#samples.flatMap(({ counts }) => [...counts.keys()]));
     const workers = [...names].map((name) => [name, this.#samples.map(({ counts }) => counts.get(name) ?? null)]);
@@ -33,13 +34,13 @@ export class CountHistory {
   }
 }
 
-// A round number that is at least value, and whose half is round, too.
+// Rounds value up to a round number whose half is also round, for use as an axis maximum.
 export function ceiling(value) {
   const unit = 10 ** Math.floor(Math.log10(value));
   return unit * [1, 1.2, 1.6, 2, 3, 4, 5, 6, 8, 10].find((each) => each * unit >= value);
 }
 
-// A value holds until the next sample.
+// Builds the SVG path of a step chart, in which each value lasts until the next sample.
 function steps(values, lefts, top) {
   return values.map((value, place) => {
     if (value === null) return "";

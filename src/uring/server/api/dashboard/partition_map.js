@@ -1,4 +1,4 @@
-// The map of a set: one square for each partition.  It is a canvas, because there may be very many.
+// The partition map, with one square per partition. It uses a canvas because a set can have very many.
 
 import { inkOn, loadColors } from "./colors.js";
 import { element, having } from "./page.js";
@@ -10,7 +10,7 @@ const RINGS_MAX = 50, RING_RADIUS = 7;
 const LOAD_SPREAD = { least: 10, most: 10_000 };
 const DIMMED = 0.16;
 
-// Rows are as long as a round number, so that a partition can be found by its own.
+// Chooses the grid size. The row length is a round number, so that a partition is easy to find by its number.
 function layoutOf(count, width) {
   const lengths = count % 10 ? [8, 16, 32, 64, 96, 128, 256, 512] : [10, 20, 25, 40, 50, 80, 100, 125, 200, 250, 400, 500];
   const possible = lengths.filter((each, place) => !place || width / each >= SIDE_MIN);
@@ -19,7 +19,8 @@ function layoutOf(count, width) {
   return { columns, rows: Math.ceil(count / columns), side: width / columns };
 }
 
-// Returns all places, column by column within bands of a few rows, so that a group is a block and not a thin line.
+// Returns all grid positions, ordered column by column within bands of a few rows. Filling them in this order
+// makes each group a compact block instead of a thin line.
 function placesInBlocks(count, groups, { columns, rows }) {
   const bands = Math.max(1, Math.round(rows / Math.sqrt(count / Math.max(1, groups))));
   const height = Math.ceil(rows / bands), places = [];
@@ -46,10 +47,10 @@ export class PartitionMap {
   #cursor = element("i", "cursor");
   #scene = null;
   #layout = null;
-  #order = []; // the partitions by their places
-  #places = []; // and the places by partition
+  #order = []; // the partition number at each grid position
+  #places = []; // the grid position of each partition number
 
-  // onChoose(number) follows a click or a key; onPoint(number or null) follows the mouse.
+  // onChoose(number) is called on a click or key press, and onPoint(number or null) when the mouse moves.
   constructor(onChoose, onPoint) {
     this.root = having(element("div", "map", this.#picture, this.#cursor), { tabindex: 0, role: "slider", "aria-valuemin": 0 });
     this.root.addEventListener("click", (event) => onChoose(this.#numberAt(event)));
@@ -62,7 +63,7 @@ export class PartitionMap {
       onChoose(number);
     });
     const fit = () => { if (this.#scene && this.root.clientWidth !== this.#layout?.width) this.draw(this.#scene); };
-    new ResizeObserver(() => requestAnimationFrame(fit)).observe(this.root); // drawing changes the height
+    new ResizeObserver(() => requestAnimationFrame(fit)).observe(this.root); // deferred, because drawing changes the height
   }
 
   #numberAt({ clientX, clientY }) {
@@ -71,7 +72,7 @@ export class PartitionMap {
     return this.#order[Math.floor((clientY - top) / side) * columns + column] ?? null;
   }
 
-  // Returns undefined for a key that has no meaning here.
+  // Returns the partition to select after a key press: null to deselect, or undefined for an unhandled key.
   #numberAfter(key) {
     const { columns } = this.#layout, count = this.#order.length, chosen = this.#scene.chosen();
     if (key === "Escape") return null;
@@ -83,7 +84,7 @@ export class PartitionMap {
     return place >= 0 && place < count ? this.#order[place] : chosen;
   }
 
-  // Frames a partition, or none for null; text describes it to a screen reader.
+  // Outlines a partition, or removes the outline if number is null. text describes it for screen readers.
   mark(number, text) {
     this.#cursor.hidden = number === null || !this.#layout;
     having(this.root, { "aria-valuenow": number ?? 0, "aria-valuetext": text });
@@ -98,7 +99,8 @@ export class PartitionMap {
     return side >= SIDE_FOR_NUMBERS ? 3 : side >= SIDE_FOR_SIGNS ? 2 : side >= 4.5 ? 1 : 0;
   }
 
-  // A scene has the set, colorOf(number), isDimmed(number), chosen(), the workers by which to group or null, and onDrawn().
+  // scene has these fields: the set, colorOf(number), isDimmed(number), chosen(), onDrawn(), and the workers
+  // to group by (or null).
   draw(scene) {
     this.#scene = scene;
     const { set } = scene, width = this.root.clientWidth;
@@ -160,7 +162,8 @@ function drawCell(pen, cell, number, state, color, theme) {
   else if (side >= SIDE_FOR_NUMBERS) pen.fillText(number, x + width / 2, y + height / 2 + 0.5 * ratio);
 }
 
-// Lines in a square from -1 to 1, so that no state is told by its colour alone.
+// A symbol for each state, so that color isn't the only cue. Each is a list of lines with coordinates from -1
+// to 1.
 const SIGNS = {
   moving: [[[-0.5, -1], [0.6, 0], [-0.5, 1]]],
   idle: [[[-1, 0], [1, 0]]],
@@ -179,7 +182,8 @@ function drawSign(pen, { x, y, width, height }, lines) {
   pen.stroke();
 }
 
-// One small square among thousands would be overlooked.  Neighbours share a ring.
+// Circles the partitions that have problems, because one small square among thousands is easy to miss. Nearby
+// partitions share a circle.
 function drawRings(pen, troubled, theme) {
   const drawn = [];
   for (const [{ x, y, width, height, ratio }, state] of troubled) {

@@ -1,18 +1,18 @@
-// The problems of a set of partitions, and an operator's changes, each with the action that ends it.
+// Notices about a partition set's problems and operator overrides, each with an action that resolves it.
 
 import { counted, duration, figure, listed, shortened, whole } from "./formats.js";
 import { endWait, resume } from "./partition_actions.js";
 import { asRanges, numbersIn, partitionsText, rangesText, sizeOf } from "./partition_states.js";
 
 const EACH_MAX = 3;
-const STOP_SECONDS = 10; // as in uring doctor
+const STOP_SECONDS = 10; // the same threshold as uring doctor
 const IDLE = {
   failing: "its work keeps failing",
   not_begun: "it has not started the work",
   foreign_key: "its key was not stored by a running process",
 };
 
-// Returns { text, action, isIntended }; what is intended does not count as a problem.
+// Returns a list of { text, action, isIntended }. An intended state doesn't count as a problem.
 export const noticesOf = (set) => [...unserved(set), ...badWork(set), ...stuck(set), ...advice(set)];
 
 const verb = (count, singular, plural) => count === 1 ? singular : plural;

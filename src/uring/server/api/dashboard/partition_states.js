@@ -1,10 +1,10 @@
-// One set of GET /partitions, turned from ranges into the owner and the state of each partition.
+// Expands the ranges of one set from GET /partitions into an owner and a state for each partition.
 
 import { whole, workerLabel } from "./formats.js";
 
 const RANGES_SHOWN = 6;
 
-// Each has a class of this name in work.css, and a picture on the map.
+// The label of each state. Each key is also a class in work.css, and has its own look on the map.
 export const STATES = {
   served: "served",
   moving: "moving",
@@ -27,7 +27,7 @@ export function rangesText(ranges) {
   return shown.join(", ") + (ranges.length > RANGES_SHOWN ? " …" : "");
 }
 
-// "Partition 7", or "5 partitions (1–4, 7)".
+// Returns text such as "Partition 7" or "5 partitions (1–4, 7)".
 export function partitionsText(ranges, count = sizeOf(ranges)) {
   return count === 1 ? `Partition ${ranges[0][0]}` : `${whole(count)} partitions (${rangesText(ranges)})`;
 }
@@ -37,7 +37,7 @@ export const asRanges = (entries) => entries.map(({ partition }) => [partition, 
 export function expand(set) {
   const owners = new Array(set.count).fill(null), states = new Array(set.count).fill("served");
   for (const worker of set.workers) for (const number of numbersIn(worker.ranges)) owners[number] = worker;
-  const marked = { // a later state replaces an earlier one
+  const marked = { // later states override earlier ones
     idle: set.idle.flatMap(({ ranges }) => ranges),
     moving: asRanges(set.stopping),
     unserved: set.unserved,

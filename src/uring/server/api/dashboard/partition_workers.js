@@ -1,4 +1,4 @@
-// The table of the workers of a set.
+// The table of a partition set's workers.
 
 import { actionButton } from "./actions.js";
 import { byName, duration, figure, timeOf, whole, workerLabel } from "./formats.js";
@@ -7,7 +7,7 @@ import { drain, undrain } from "./partition_actions.js";
 import { rangesText } from "./partition_states.js";
 
 const FEW = 8;
-const TOO_FULL = 1.2; // what balancing tolerates
+const TOO_FULL = 1.2; // the imbalance that load balancing tolerates
 const loadOf = (worker) => worker.measured_load ?? 0;
 const ORDERS = {
   Worker: (one, other) => byName(workerLabel(one), workerLabel(other)),
@@ -25,11 +25,12 @@ export class WorkerTable {
   #filter = having(element("input"), { type: "search", placeholder: "Name, host or pid", "aria-label": "Filter the workers" });
   #count = element("span", "muted");
   #body = element("div");
-  #order = null; // unless one is chosen, it depends on the number of workers
+  #order = null; // the user's sort order, or null to decide by the number of workers
   #showsAll = false;
   root = element("section", "workers", element("div", "head", element("h4", null, "Workers"), this.#count, this.#filter), this.#body);
 
-  // The card has the set, its panel and palette, the chosen worker, and chooseWorker(name) and pointAtWorker(name).
+  // card provides the set, panel, palette and selected worker, and chooseWorker(name) and
+  // pointAtWorker(name).
   constructor(card) {
     this.card = card;
     this.#filter.addEventListener("input", () => this.draw());

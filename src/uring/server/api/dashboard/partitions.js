@@ -1,4 +1,4 @@
-// Partitions of work: one card for each set.
+// The partitions panel, with one card per partition set.
 
 import { darkScheme } from "./colors.js";
 import { element, update } from "./page.js";
@@ -9,7 +9,7 @@ import { readSets } from "./requests.js";
 const OPEN_AT_FIRST = 3;
 let cards = new Map();
 
-// An assignment has a card with its items, so its partitions start folded.
+// An assignment's partition set starts collapsed, because the assignment already has its own card.
 const isOfAssignment = (name) => name.startsWith("assignments:");
 
 function draw(data) {

@@ -1,4 +1,4 @@
-// The badge of problems leads to them: each click goes to the next place that has some.
+// Each click on the problems badge jumps to the next section that has problems.
 
 import { $ } from "./page.js";
 import { troubledPanels } from "./panels.js";

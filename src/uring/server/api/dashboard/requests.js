@@ -1,12 +1,13 @@
-// Requests to the node, and what the token of this tab allows.
+// HTTP requests to the node, and the permissions of this tab's token.
 
 const ANSWER_MS = 10_000;
 const LONG_ID = /("(?:id|lease|after)":)(\d{16,})/g;
 
-// The token is forgotten when the tab is closed.
+// The token is in sessionStorage, so it is discarded when the tab is closed.
 export const token = () => sessionStorage.getItem("token");
 
-// Those of the token.  Until the WebSocket has told them, everything is offered, and the node decides.
+// The token's permissions. Until the WebSocket reports them, all actions are offered and the node enforces
+// access.
 export const rights = { role: "admin", prefixes: [] };
 
 export class SignInNeeded extends Error {}
@@ -20,8 +21,8 @@ export class Refused extends Error {
   }
 }
 
-// The IDs of etcd's leases are too large for the numbers of JavaScript, so they are kept as texts.
-// Inside a string of JSON, quotes are escaped, and the pattern does not match.
+// Parses JSON, but keeps long lease IDs as strings, because etcd's IDs don't fit in a JavaScript number. The
+// pattern can't match inside a JSON string, where quotes are escaped.
 const parse = (text) => JSON.parse(text.replace(LONG_ID, '$1"$2"'));
 
 export async function ask(path, options = {}) {
@@ -35,22 +36,23 @@ export async function ask(path, options = {}) {
     throw new Unreachable(error.message);
   }
   let body = text;
-  try { body = text ? parse(text) : null; } catch { /* no JSON: shown as it is */ }
+  try { body = text ? parse(text) : null; } catch { /* not JSON, so keep the raw text */ }
   if (response.status === 401 || response.status === 429) throw new SignInNeeded(body?.detail ?? "");
   return { code: response.status, body };
 }
 
-// Returns the body of a successful answer.
+// Returns the body of a successful response, or throws Refused.
 export function accepted(answer) {
   if (answer.code !== 200) throw new Refused(answer);
   return answer.body;
 }
 
-// A stale read is recent enough to look at, and causes no work for the leader.
+// Performs a stale read, which is recent enough for display and puts no load on the leader.
 export const look = (path) => ask(`${path}${path.includes("?") ? "&" : "?"}consistency=stale`);
 export const read = async (path) => accepted(await look(path));
 
-// Reads the sets of "partitions" or "timers".  A token with prefixes cannot list them all, but it can read those that it names.
+// Reads all sets of a kind, such as "partitions" or "timers". A token that is restricted to prefixes can't
+// list them, so fall back to reading the sets that its prefixes name.
 export async function readSets(kind) {
   const answer = await look(`/${kind}`), pattern = new RegExp(`^${kind}/([^/]+)/?$`);
   const names = new Set(rights.prefixes.map((prefix) => pattern.exec(prefix)?.[1]).filter(Boolean));
@@ -59,7 +61,8 @@ export async function readSets(kind) {
   return answers.filter(({ code }) => code !== 404).map(accepted);
 }
 
-// Reads a list whose pages begin after a lease, until isEnough(items, pages); isWhole tells whether it has ended.
+// Reads pages of a list that is paginated by lease ID, until isEnough(items, pages) returns true. isWhole in
+// the result says whether the end of the list was reached.
 export async function readPages(path, field, isEnough) {
   const items = [];
   let after = 0, pages = 0;

@@ -1,16 +1,16 @@
-// The ring as a picture: to whom each vnode is assigned, who still owns it, what nobody serves.
+// Draws the ring: each vnode's assigned node, its current owner, and whether it is unserved.
 
 import { shown } from "./formats.js";
 import { $, element, empty, icon, log, shape, write } from "./page.js";
 import { Panel } from "./panels.js";
 import { accepted, look, read } from "./requests.js";
 
-const SLICES = 1440; // a larger ring is drawn by so many samples
+const SLICES = 1440; // a ring with more vnodes than this is sampled
 const HANDOFFS = 1000;
 const PAIRS = 20;
-const LABEL_SHARE = 0.045; // a piece that is smaller has no room for its number
-// Told apart by people with any kind of colour vision (Okabe and Ito), each with the text upon it.
-// The numbers tell nodes apart where there are more of them than colours.
+const LABEL_SHARE = 0.045; // a smaller segment has no room for a label
+// [background, text] pairs from the Okabe-Ito palette, which is safe for color-blind users. If there are more
+// nodes than colors, the numeric labels tell them apart.
 const COLORS = [["#0072b2", "#fff"], ["#e69f00", "#000"], ["#009e73", "#000"], ["#cc79a7", "#000"], ["#56b4e9", "#000"], ["#d55e00", "#000"], ["#f0e442", "#000"], ["#8a8f98", "#000"]];
 const colorOf = (place) => COLORS[place % COLORS.length];
 
@@ -26,7 +26,7 @@ function arc(begin, end, inner, outer) {
   return `M${point(begin, outer)} A${outer} ${outer} 0 ${large} 1 ${point(end, outer)} L${point(end, inner)} A${inner} ${inner} 0 ${large} 0 ${point(begin, inner)} Z`;
 }
 
-// [first, last, place of the node] of each piece; of a large ring, of the vnodes that are sampled.
+// Returns [first vnode, last vnode, node index] for each segment. For a large ring, the segments are sampled.
 function assigned(ring) {
   const found = ring.nodes.flatMap((node, place) => node.ranges.map(([first, last]) => [first, last, place]));
   if (ring.size <= SLICES) return found;
@@ -132,7 +132,7 @@ function drawHandoffs({ waiting, handoffs }) {
   $("handoffs").replaceChildren(...lines);
 }
 
-// A ring without a size is not in use.
+// Status 412 means that the ring has no size yet, so it isn't in use.
 async function readRing() {
   const answer = await look("/mring/node?format=ranges");
   return answer.code === 412 ? {} : { ring: accepted(answer), under: await read(`/mring/handoff?count=${HANDOFFS}`) };

@@ -1,4 +1,4 @@
-// The list of all schedules on the page for jobs.
+// The list of schedules on the jobs page.
 
 import { exactDuration, whole } from "./formats.js";
 import { jobsLink, route, view } from "./job_links.js";
@@ -19,7 +19,7 @@ const FILTERS = {
   cancelled: () => false,
 };
 let page = 0;
-let pagedLink = ""; // the search that the page belongs to
+let pagedLink = ""; // the search URL that the page number applies to
 
 export function scheduleState(schedule) {
   if (FILTERS.retrying(schedule)) return "retrying";

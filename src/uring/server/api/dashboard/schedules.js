@@ -1,4 +1,4 @@
-// The summary of the schedules: those with problems first.  The page for jobs shares this panel's data.
+// The schedule summary panel, which lists problems first. The jobs page reuses this panel's data.
 
 import { byName, counted, duration, exactDuration, moment, shortened, whole } from "./formats.js";
 import { scheduleButtons } from "./job_actions.js";

@@ -1,4 +1,4 @@
-// The buttons that steer a whole set of timers.
+// The action buttons for a whole timer set.
 
 import { actionButton, post } from "./actions.js";
 import { counted, listed, shortened, whole } from "./formats.js";
@@ -27,7 +27,7 @@ export function pauseButton(panel, { name, paused }) {
   });
 }
 
-// Adds up the counts that request(cursor) returns for each page.
+// Calls request(cursor) for every page, and returns the sum of the counts.
 async function countPages(request, progress) {
   let count = 0;
   let cursor = "";
@@ -40,7 +40,7 @@ async function countPages(request, progress) {
   return count;
 }
 
-// An action on many timers counts them, asks, and then shows its progress.
+// A bulk action counts the affected timers, asks for confirmation, and then shows its progress.
 function bulkAction({ countPage, changePage, verb, past, chosen, effect, absence }) {
   return async (progress) => {
     const total = await countPages(countPage, (count) => progress(`Counting the timers: ${whole(count)} …`));
@@ -62,7 +62,7 @@ function bulkAction({ countPage, changePage, verb, past, chosen, effect, absence
   };
 }
 
-// choose() returns the prefix and the concurrency key at the time of the click.
+// choose() is called on each click, and returns the prefix and concurrency key of the timers to cancel.
 export function cancelManyButton(panel, set, subject, choose) {
   function prepare(progress) {
     const { prefix = "", key } = choose();

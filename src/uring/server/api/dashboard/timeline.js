@@ -1,12 +1,12 @@
-// Leaders, silent nodes and faults.  They are drawn from the node's own record, so that they are
-// there when the page is opened afterwards.
+// The timeline of leaders, unreachable nodes and faults. The node records these events, so the timeline
+// includes those from before the page was opened.
 
 import { moment } from "./formats.js";
 import { $, element, icon, line } from "./page.js";
 
-const SLOTS = 400; // a lane is drawn in so many steps, however much has happened
+const SLOTS = 400; // the number of time slots per lane, regardless of the number of events
 const LINES = 60;
-const ORDER = [null, "follows", "leads", "away", "fault"]; // what is worse covers what is not
+const ORDER = [null, "follows", "leads", "away", "fault"]; // by severity: a later state hides an earlier one in the same slot
 
 const SIGNS = { silent: ["away", "muted"], fault: ["warn", "warn"], stalled: ["warn", "warn"], heard: ["ok", "good"], mended: ["ok", "good"], restarted: ["follower", "muted"], campaign: ["follower", "muted"], joined: ["follower", "muted"], left: ["follower", "muted"] };
 
@@ -15,7 +15,7 @@ function signOf(event) {
   return icon(name, kind);
 }
 
-// Each of these goes from an event to how things were before it.
+// Undoes an event: given node id's state after the event, returns its state before the event.
 function before(state, event, id) {
   const mine = event.node === id;
   if (event.kind === "leader") return { ...state, leader: event.was };
@@ -29,7 +29,7 @@ function before(state, event, id) {
   return state;
 }
 
-// The pieces of one lane, newest first: [seconds ago when it began, when it ended, state].
+// Returns one lane's segments, newest first, as [start, end, state]. Times are in seconds ago.
 function pieces(told, id, now) {
   const found = [];
   let state = now, end = 0;
@@ -58,7 +58,7 @@ function kindOf(state, id) {
 
 const SAID = { away: "no response", fault: "fault", leads: "leads", follows: "follows" };
 
-// Draws the worst of each step of time, so that an election of a moment is seen in a day, too.
+// Draws the worst state in each time slot, so that a brief election is visible even in a view of a whole day.
 function lane(told, span, name, id, now) {
   const slots = new Array(SLOTS).fill(null);
   for (const [began, ended, state] of pieces(told, id, now)) {
@@ -116,7 +116,7 @@ function drawEvents(told) {
   const recent = told.events.toReversed().slice(0, LINES);
   const isShort = told.since < span() - 1;
   const now = JSON.stringify([isShort, recent.map(({ ago, ...rest }) => rest)]);
-  if (now === drawn) return; // somebody may be reading it
+  if (now === drawn) return; // don't redraw an unchanged list that the user may be reading
   drawn = now;
   const lines = recent.map((event) => line(event.ago, event.text, signOf(event)));
   if (isShort) lines.push(element("li", "muted", `node ${told.node} has no events from before ${moment(told.since)}`));

@@ -1,5 +1,5 @@
-// The last hour of a set of timers: its attempts, its backlog and its delay.  They are drawn from the
-// node's own record, so that they are there when the page is opened afterwards.
+// Charts of a timer set's attempts, backlog and delay over the last hour. The node records the data, so the
+// charts include the time before the page was opened.
 
 import { duration, figure, timeOf, whole } from "./formats.js";
 import { element, having, shape } from "./page.js";
@@ -8,13 +8,13 @@ import { read, Refused, SignInNeeded, Unreachable } from "./requests.js";
 
 const WIDTH = 1000, HEIGHT = 100;
 const SPAN_SECONDS_MIN = 60, SPAN_SECONDS_MAX = 3600;
-const RATE_SECONDS_MIN = 2; // a step that has only just begun has no meaningful rate
+const RATE_SECONDS_MIN = 2; // a shorter interval doesn't give a meaningful rate
 const CHART_MS = 2500, SPARKLINE_MS = 9000, FORGET_MS = 60_000;
 const REDRAW_MS = 50;
-const charts = new Map(); // by the name of the set
+const charts = new Map(); // cached chart data by set name
 const redraws = new Set();
 
-// The sparklines of a list arrive one by one, and share a redraw.
+// Batches redraws, because the data for a list's sparklines arrives in separate responses.
 function redrawSoon(redraw) {
   if (redraws.has(redraw)) return;
   redraws.add(redraw);
@@ -35,7 +35,7 @@ async function load(set, known, redraw) {
   redrawSoon(redraw);
 }
 
-// Returns what was read last.  If that is too old, it is read again, and then redraw is called.
+// Returns the set's cached chart data. If it is older than everyMs, also refetches it and then calls redraw.
 function latest(set, everyMs, redraw) {
   if (!charts.has(set)) {
     for (const [name, { askedAt }] of charts) if (Date.now() - askedAt > FORGET_MS) charts.delete(name);
@@ -53,7 +53,7 @@ const total = ({ points }, field) => points.reduce((sum, point) => sum + point[f
 const lastOf = ({ points }, field) => points.findLast((point) => point[field] !== null)?.[field] ?? null;
 const highest = ({ points }, lines) => Math.max(0, ...lines.flatMap(({ valueOf }) => points.map(valueOf)));
 
-// A value covers its step.  Steps without a value leave a gap.
+// Draws a step chart. Each value spans its interval, and an interval without a value leaves a gap.
 function steps(chart, { kind, valueOf }, top) {
   const values = chart.points.map(valueOf);
   const parts = chart.points.map(({ time, seconds }, place) => {
@@ -83,7 +83,8 @@ function plot(chart, title, lines, format, least) {
 
 const BACKLOG = { kind: "main", valueOf: ({ backlog }) => backlog };
 
-// The three charts for the page of a set.  Call this whenever the page is drawn; redraw() draws it again.
+// Returns the three charts for a set's page. Call this on every draw; redraw() is called when new data
+// arrives.
 export function timerCharts(set, redraw) {
   const { chart, error } = latest(set, CHART_MS, redraw);
   if (!chart?.points.length) return element("p", "empty", error ? `No charts: ${error.message}` : "Loading the charts …");
@@ -100,13 +101,13 @@ export function timerCharts(set, redraw) {
     ], (seconds) => `${figure(seconds)} s`, 1));
 }
 
-// The backlog of a set as a small line, for a list of sets.
+// Returns a sparkline of a set's backlog, for the list of sets.
 export function sparkline(set, redraw) {
   const { chart } = latest(set, SPARKLINE_MS, redraw);
   if (!chart?.points.length) return element("span", "sparkline");
   const most = highest(chart, [BACKLOG]);
   const text = `Backlog in the last ${duration(spanOf(chart))}: ${whole(lastOf(chart, "backlog"))} now, at most ${whole(most)}`;
   const drawn = picture(text);
-  drawn.append(steps(chart, BACKLOG, Math.max(10, most))); // a few timers are no mountain
+  drawn.append(steps(chart, BACKLOG, Math.max(10, most))); // a minimum scale keeps a few timers from looking like a spike
   return having(element("span", "sparkline", drawn), { title: text });
 }

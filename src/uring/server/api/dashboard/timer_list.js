@@ -1,4 +1,4 @@
-// The timers that a search on the page for jobs finds.
+// The timer search results on the jobs page.
 
 import { byName, exactDuration } from "./formats.js";
 import { setPath } from "./job_actions.js";
@@ -12,27 +12,29 @@ import { timerPanel } from "./timers.js";
 
 const PAGE = 50, PAGE_OF_EACH_SET = 10;
 const EVERY_MS = 3000, EVERY_MS_OF_A_SCAN = 60_000;
-const SEARCH_MS = 500, SCAN_MS = 5000; // after this, a page is shown as far as it is filled
-let cursors = [""]; // of this page and those before it
+const SEARCH_MS = 500, SCAN_MS = 5000; // time limits, after which a partly filled page is shown
+let cursors = [""]; // the cursors of the current page and all earlier pages
 let pagedLink = "";
-let pagesWithin = false; // whether the cursors belong to a search anywhere in the names
+let pagesWithin = false; // whether the cursors belong to a substring search rather than a prefix search
 
 const allSets = () => (timerPanel.data ?? []).toSorted((one, other) => byName(one.name, other.name));
 
-// Without a search, one of several sets has to be chosen.
+// Returns the sets to search. If there are several sets and no search or filter, the user must select one
+// first.
 function searchedSets() {
   const { show, set, q, state } = route(), names = allSets().map(({ name }) => name);
   if (view() !== "list" || show === "schedules") return [];
   return set ? [set] : q || state || names.length === 1 ? names : [];
 }
 
-// An answer is shown only while it still belongs to the page.
+// Returns a string that identifies the current query, so that responses to an outdated query can be
+// discarded.
 function question() {
   if (view() === "list" && pagedLink !== location.hash) [cursors, pagedLink] = [[""], location.hash];
   return JSON.stringify([location.hash, searchedSets(), cursors]);
 }
 
-// The node examines a limited number of keys in each request.
+// Filling one page may take several requests, because the node scans a limited number of keys per request.
 async function readPage(set, cursor, size, within, asked) {
   const { q, state } = route(), timers = [], deadline = Date.now() + (within ? SCAN_MS : SEARCH_MS);
   do {
@@ -44,7 +46,7 @@ async function readPage(set, cursor, size, within, asked) {
   return { set, timers, cursor, isFull: timers.length === size };
 }
 
-// The node's answer names the similar sets.
+// Returns the node's error message if the set doesn't exist. The message suggests similar set names.
 async function absenceOf(set) {
   if (!set || allSets().some(({ name }) => name === set)) return null;
   const answer = await look(`/timers/${encodeURIComponent(set)}`);
@@ -113,7 +115,7 @@ function drawTimers(data, panel) {
 
 let drawnSets = "";
 
-// The list follows the sets, and shows immediately that one was paused or resumed.
+// Refreshes the list immediately when the searched sets change, or when a set is paused or resumed.
 function followSets() {
   if (view() !== "list") return;
   const names = JSON.stringify([searchedSets(), allSets().filter(({ paused }) => paused).map(({ name }) => name)]);

@@ -1,4 +1,4 @@
-// The sets of timers on the page for jobs: a table of all of them, or the chosen one with its buttons.
+// Timer sets on the jobs page: either a table of all sets, or the selected set with its action buttons.
 
 import { counted, shortened, timeOf, whole } from "./formats.js";
 import { jobsLink, route, view } from "./job_links.js";
@@ -8,12 +8,12 @@ import { cancelManyButton, ignoredText, pauseButton, retryFailedButton } from ".
 import { sparkline, timerCharts } from "./timer_charts.js";
 import { byUrgency, latenessOf, timerPanel } from "./timers.js";
 
-// The field of each count is also the filter that lists its timers.
+// Maps each column heading to its count field, which is also the state filter that lists those timers.
 const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up" };
 let shownSet = "";
 let shownSearch = "";
 
-const SPARKLINES_MAX = 50; // each takes a request
+const SPARKLINES_MAX = 50; // each sparkline costs a request
 const redraw = () => timerPanel.redraw();
 
 function setRow(set, place) {
@@ -36,7 +36,7 @@ function pauseText({ pause, held }) {
   return `This set ${origin}. ${counted(held, "due timer waits", "due timers wait")} until you resume it.`;
 }
 
-// The form starts with the search text, so that it does not cancel the timers that the search hides.
+// Prefills the form's prefix with the search text, so that it doesn't cancel timers that the search hides.
 function fillCancelForm(name, search) {
   if (name === shownSet && search === shownSearch) return;
   if (name !== shownSet) $("cancel-many").reset();

@@ -1,4 +1,5 @@
-// The summary of the timers: for each set, how many wait, are late and have failed.  The page for jobs shares this panel's data.
+// The timer summary panel: each set's waiting, late and failed counts. The jobs page reuses this panel's
+// data.
 
 import { byName, counted, duration, shortened, whole } from "./formats.js";
 import { jobsLink } from "./job_links.js";
@@ -25,11 +26,12 @@ function problemsOf(set) {
 }
 
 const needsAttention = (set) => problemsOf(set).length > 0 || set.paused;
-// A set that falls behind its own limits is not late, but its oldest timer shows the delay.
+// Timers that are held back by their set's own limits don't count as late, so use the oldest one's wait
+// instead.
 const limitedFor = (set) => set.limited ? Math.max(0, Date.now() / 1000 - set.next) : 0;
 const behindBy = (set) => set.late ? set.overdue : limitedFor(set);
 
-// The set that is furthest behind comes first.
+// Sorts the set that is furthest behind first.
 export const byUrgency = (one, other) => (other.late > 0) - (one.late > 0) || behindBy(other) - behindBy(one) || other.paused - one.paused
   || needsAttention(other) - needsAttention(one) || byName(one.name, other.name);
 

@@ -83,7 +83,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has an overloaded event loop, which delays all requests"
-  # Only the leader has these metrics.  "max by" keeps an alert when another node becomes the leader.
+  # Only the leader exports these metrics.  "max by" keeps an alert firing when the leader changes.
   - name: uring-work
     rules:
       - alert: UringScheduleCrashes
