@@ -1,4 +1,9 @@
-"""Decides which worker should have each partition, by their numbers or by their loads."""
+"""Picks a target worker for each partition, balancing either partition counts or loads.
+
+A *receiver* is a worker that is currently eligible for partitions.  A worker's *fullness* is its
+load divided by its fair share, so 1.0 is perfectly balanced.
+:mod:`uring.core.partitions.crash_isolation` explains suspects and trials.
+"""
 
 from __future__ import annotations
 
@@ -18,20 +23,25 @@ from uring.core.placement.shares import NodeShare, interleaved
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 FAILED_SECONDS = 600
-"""The time for which a partition counts for the worker that gave it up."""
+"""How long a partition still counts toward the share of a worker on which its work failed."""
 ROUND_PERCENT = 9
-"""The most partitions that one round of balancing moves."""
+"""The maximum percentage of the partitions that one round of load balancing may move."""
 UNEVEN, VERY_UNEVEN = 1.15, 1.3
-"""The fullness above which a worker is relieved, and that which shows that the loads are new."""
+"""Fullness thresholds.  Above UNEVEN, partitions move off a worker.  Above VERY_UNEVEN, the load
+pattern is considered to have changed, which starts a settling period."""
 SETTLING_SECONDS, SETTLING_UNEVEN = 30.0, 1.07
-"""For this time after the loads were new, workers are relieved above a lower fullness.  The gap up
-to UNEVEN then absorbs the ordinary variation, so that partitions come to rest."""
+"""The length of the settling period after a load change, and the threshold that replaces UNEVEN.
+
+Balancing more strictly at first leaves a margin below UNEVEN.  The margin absorbs normal
+fluctuation afterwards, so that partitions stop moving.
+"""
 
 
 def failed_on(owned: Owned, now: float) -> int:
-    """Return the worker that gave the partition up because its work failed, 0 if there is none.
+    """Return the ID of the worker that gave up the partition after repeated failures, or 0.
 
-    After some time, this worker gets partitions again, because the reason may have been temporary.
+    The result reverts to 0 after ``FAILED_SECONDS``.  The cause may have been temporary, so the
+    worker should eventually receive partitions again.
     """
     present = owned.ownership
     if present.released and present.failed and present.next is None:
@@ -41,34 +51,41 @@ def failed_on(owned: Owned, now: float) -> int:
 
 @define(eq=False)
 class Targets:
-    """The workers that the partitions should have.  Workers are numbered by their slots here."""
+    """Computes the target worker of each partition.
+
+    Internally, a worker is identified by its *slot*: its index in ``_receivers``.
+    """
 
     _found: Partitions
     _receivers: Mapping[str, int]
-    """The IDs of the workers that can get partitions, by name."""
+    """The IDs of the workers that are eligible for partitions, by name."""
     _suspects: Suspects
     _now: float
     names: dict[int, str] = field(factory=dict, init=False)
-    """The name of the worker for each partition that should have one."""
+    """The result: the target worker's name for each partition that should have an owner."""
     untried: set[int] = field(factory=set, init=False)
-    """The suspects that must wait for their trials."""
+    """The suspect partitions that stay unassigned until their trial starts."""
     newcomers: set[str] = field(factory=set, init=False)
-    """The workers that had no partitions."""
+    """The names of the receivers that had no partitions before this assignment."""
     is_very_uneven: bool = field(default=False, init=False)
     _weights: list[int] = field(init=False)
     _owners: dict[int, int] = field(factory=dict, init=False)
-    """The slot that each partition counts for now."""
+    """For each partition, the slot of the worker whose share it currently counts toward."""
     _given_up: dict[int, int | None] = field(factory=dict, init=False)
-    """The partitions that count for a worker that gave them up, with their real owners."""
+    """The partitions that count toward a worker on which their work failed.
+
+    Each maps to the slot of its actual owner, or to None if it has no new owner yet.
+    """
 
     def __attrs_post_init__(self) -> None:
         workers = self._found.workers
         self._weights = [min(workers[each].weight, WEIGHT_MAX) for each in self._receivers.values()]
 
     def compute(self, left_out: Set[int], loads: Loads | None, is_round: bool) -> None:
-        """Find the worker for each partition, which needs a receiver.  This also starts trials.
+        """Compute the targets and start the trials that are due.  Requires at least one receiver.
 
-        Partitions that are ``left_out``, or wait for a stopped worker or a trial, have none.
+        A partition gets no target if it is in ``left_out``, is reserved for a restarting worker, or
+        is waiting for its trial.
         """
         names = list(self._receivers)
         suspects = self._suspects
@@ -82,14 +99,15 @@ class Targets:
             result = self._by_count(places, tried)
         else:
             result = self._by_load(places, tried, loads, is_round)
-        # A partition counts for the worker that gave it up, which would otherwise get others.
+        # A partition that a worker gave up was counted toward that worker above.  Otherwise the
+        # worker would look underloaded and receive other partitions.  Now choose the actual owner.
         kept = {n: it for n, it in self._given_up.items() if result[n] == self._owners[n]}
         _give_to_others(result, kept, self._weights)
         self._start_trials(result, {result[part] for part in tried})
         self.names = {part: names[slot] for part, slot in result.items()}
 
     def _read_owners(self, left_out: Set[int]) -> list[int]:
-        """Find the present owners, and return the partitions that must be placed."""
+        """Record the current owners, and return the partitions that need a target."""
         found = self._found
         slots = {name: slot for slot, name in enumerate(self._receivers)}
         running = {worker: slot for slot, worker in enumerate(self._receivers.values())}
@@ -115,7 +133,9 @@ class Targets:
 
     def _by_count(self, places: Sequence[int], tried: Set[int]) -> dict[int, int]:
         nobody = len(self._weights)
-        if tried:  # each worker gives its last partitions, and a move would spoil a trial
+        # Sort partitions on trial first.  An overloaded worker gives away its last partitions, and
+        # moving a partition would invalidate its trial.
+        if tried:
             places = sorted(places, key=lambda part: part not in tried)
         targets = array("H", (self._owners.get(part, nobody) for part in places))
         shares = [NodeShare(slot, weight) for slot, weight in enumerate(self._weights)]
@@ -124,7 +144,8 @@ class Targets:
         crashes = {n: it.crashes for n, it in self._suspects.parts.items() if it.crashes > 1}
         orphans = [part for part in places if part not in self._owners] if crashes else []
         if not crashes.keys().isdisjoint(orphans):
-            # If suspects stayed together, the next crash would tell nothing about them.
+            # Spread the suspects over different workers.  If they stayed together, the next crash
+            # would not narrow down which of them is the cause.
             takers = interleaved(Counter(result[part] for part in orphans))
             orphans.sort(key=lambda part: -crashes.get(part, 0))
             result.update(zip(orphans, takers, strict=True))
@@ -158,25 +179,31 @@ class Targets:
         return result
 
     def _accepts(self) -> dict[int, float]:
-        """Return the highest load of a partition that some workers get from others."""
+        """Return, by slot, the maximum load of a partition that may move to that worker.
+
+        Workers without a limit are omitted.
+        """
         accepts = {}
         counted = Counter(self._owners.values())
         given_up = Counter(self._owners[part] for part in self._given_up)
         for slot, worker in enumerate(self._receivers.values()):
             if 2 * given_up[slot] > counted[slot]:
-                accepts[slot] = 0.0  # its load is low only because its work fails
+                accepts[slot] = 0.0  # this worker only looks idle because most of its work fails
             elif self._found.workers[worker].balance != "load":
-                accepts[slot] = 1.5 + IDLE_SHARE  # there, a heavy one would count with the mean
+                # This worker reports no loads, so a heavy partition would look average once it is
+                # there.
+                accepts[slot] = 1.5 + IDLE_SHARE
         return accepts
 
     def _start_trials(self, result: dict[int, int], busy: Set[int]) -> None:
-        """Remove the suspects from ``result`` that must still wait."""
+        """Start the trials that are due, and remove the other waiting suspects from ``result``."""
         suspects = self._suspects
         waiting = {n: result.pop(n) for n in sorted(suspects.with_state("waiting")) if n in result}
         if not waiting:
             return
-        # The first trials take place where the partitions can stay, so that a false alarm moves no
-        # others.  After another crash, it is more important to separate the suspects.
+        # A suspect's first trial runs on the worker that balancing chose for it, so that no other
+        # partitions have to move if the suspect is innocent.  After a further crash, separating the
+        # suspects matters more, so they are dealt out round-robin.
         counts = Counter(result.values())
         slots = sorted(range(len(self._weights)), key=lambda slot: (slot in busy, counts[slot]))
         likely = (part for part in waiting if suspects.parts[part].crashes > 2 + suspects.tolerance)
@@ -188,7 +215,11 @@ class Targets:
 def _give_to_others(
     targets: dict[int, int], given_up: dict[int, int | None], weights: Sequence[int]
 ) -> None:
-    """Replace the workers that gave partitions up by the present owners, or by other workers."""
+    """Redirect each partition in ``given_up`` away from the worker on which it failed.
+
+    The partition stays with its current owner if it has one, and otherwise goes to the other worker
+    with the fewest partitions for its weight.
+    """
     if not given_up:
         return
     loads = Counter(targets[part] for part in targets.keys() - given_up.keys())

@@ -1,18 +1,25 @@
-"""Finds the partitions whose work ends the processes of their workers.
+"""Finds "poison" partitions, whose work crashes the worker's process, and quarantines them.
 
-The partitions of a worker that crashes move at once, and are *watched*.  Those whose next owner
-crashes too are *waiting*: each worker gets only a few of them at a time, for a *trial* that lasts
-a little longer than the previous owner did.  Another crash leaves only these few as suspects.
+A partition whose owner has crashed is a *suspect*, and is in one of four states:
 
-A partition is set *aside* when it has ended three workers alone.  Before the second and the third
-of these trials, no worker may crash for some seconds.  Workers that are killed for another reason
-also crash during this calm, and the count begins again.  If there is never a calm, a suspect is set
-aside after many failed trials, provided that another worker has stayed up meanwhile.
+- *watched*: after the first crash, the partition moves to another worker immediately.
+- *waiting*: its next owner crashed too, so it stays unassigned until its trial.
+- *trial*: a worker runs it together with only a few other suspects.  If the worker survives a
+  little longer than the previous owner did, they are cleared.  If it crashes, only these few remain
+  under suspicion.
+- *aside*: the partition has crashed three workers as the only suspect on trial.  It is *set aside*:
+  no worker runs it, apart from retries with exponential backoff.
 
-A false alarm, or a crash that the main suspect does not explain, shows that workers also end for
-other reasons.  Each of them lets partitions move at once for one more crash.  For two minutes, a
-partition is then in *doubt* unless its owners crash as soon as they get it: much more evidence is
-needed before it has to wait.
+The second and third of those solo trials each require a *calm* first: a few seconds in which no
+worker crashes.  If something else is killing workers, it also does so during the calm, which resets
+the count.  If there is never a calm, a suspect is set aside after many failed trials, provided that
+another worker has stayed up meanwhile.
+
+A *false alarm* (the main suspect passes its trial), or a crash that the main suspect cannot
+explain, shows that workers also die for other reasons.  Each such event raises the *tolerance*:
+partitions move immediately for one more crash before they have to wait.  For the next two minutes,
+a suspect is also in *doubt*, unless its owners crash as soon as they receive it.  A suspect in
+doubt needs many more crashes before it has to wait.
 """
 
 from __future__ import annotations
@@ -29,47 +36,59 @@ from msgspec.structs import replace
 from uring.core.partitions.model import elapsed
 
 WATCHED_SECONDS = 120.0
-"""The time for which a partition must be served, until a crash of its owner is forgotten."""
+"""How long a watched partition must run on one worker before it stops being a suspect."""
 WAIT_SECONDS = 8.0
-"""The time within which all suspects of one crash get their trials."""
+"""The maximum time that the suspects of one crash wait for their trials to start."""
 CALM_SECONDS = (4.0, 8.0)
-"""The time without any crash before the second and the third trial of a single suspect."""
+"""The crash-free periods required before a lone suspect's second and third trials."""
 SLOW_SECONDS, SLOW_CRASHES = 6.0, 8
-"""If owners last longer than this, chance explains more: suspects wait only after so many."""
+"""If a suspect's owners survive for more than SLOW_SECONDS, their crashes may be a coincidence, so
+the suspect has to wait for a trial only after SLOW_CRASHES crashes."""
 TOLERANCE_MAX = 3
 QUICK_SECONDS = 1.0
-"""Chance hardly explains crashes that follow the start of the work within this time."""
+"""A crash within this time of receiving a partition is unlikely to be a coincidence."""
 DOUBT_CRASHES, DOUBT_ALONE = 12, 5
-"""In doubt, the crashes after which a suspect waits, and those alone that set it aside."""
+"""The thresholds for a suspect in doubt: the number of crashes before it must wait for a trial, and
+the number of failed solo trials before it is set aside."""
 FAILED_TRIALS, SURVIVOR_SECONDS = 7, 30.0
-"""The failed trials in a row that set a single suspect aside if there is never a calm, and the time
-for which another worker must have run then, unless the crashes are quick."""
+"""The fallback rule for when workers crash so often that there is never a calm.
+
+A suspect is set aside after FAILED_TRIALS failed solo trials, if another worker has been up for
+SURVIVOR_SECONDS.  If the suspect's owners crash within QUICK_SECONDS, that much uptime suffices.
+"""
 ASIDE_SECONDS, ASIDE_SECONDS_MAX = 30.0, 900.0
-"""The pause before the first retry, which doubles with each one, and its maximum."""
+"""The initial and maximum backoff before a set-aside partition is retried; it doubles each time."""
 RETRY_SECONDS = 15.0
-"""The time that a retry must last in addition to a trial."""
+"""The extra time, on top of a normal trial, that the retry of a set-aside partition must
+survive."""
 
 
 class Suspect(Struct, frozen=True, omit_defaults=True):
-    """The record of a partition whose owner has crashed."""
+    """The crash record of a partition that may have caused its owner to crash."""
 
     crashes: int = 1
-    """The number of owners in a row that have crashed."""
+    """The number of consecutive owners that have crashed."""
     state: Literal["watched", "waiting", "trial", "aside"] = "watched"
     since: float = 0.0
-    """The wall-clock time when it began to wait, or was set aside; 0 until a worker is there."""
+    """The wall-clock time when the partition started waiting or was set aside.
+
+    For a waiting partition, it is 0 until a worker is available for the trial.
+    """
     delay: float = 0.0
-    """The seconds for which its recent owners have lasted."""
+    """How many seconds its recent owners survived after receiving the partition."""
     alone: int = 0
-    """The crashes in which it was the only suspect, without any other crash between them."""
+    """The number of consecutive crashes in which this was the only partition on trial.
+
+    A crash that is not part of any solo trial resets it.
+    """
     failed_trials: int = 0
-    """The same, regardless of other crashes."""
+    """The number of failed solo trials.  Unlike ``alone``, unrelated crashes do not reset it."""
     asides: int = 0
-    """How often it has been set aside, without a successful retry since then."""
+    """How many times the partition has been set aside since its last successful retry."""
 
     @property
     def trial_seconds(self) -> float:
-        """The time for which an owner must last to clear this partition."""
+        """How long an owner must survive with this partition to clear it of suspicion."""
         return 1.5 * self.delay + 1.5 + (RETRY_SECONDS if self.asides else 0.0)
 
     @property
@@ -78,24 +97,24 @@ class Suspect(Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_single(self) -> bool:
-        """Whether its trial must be the only one of the worker."""
+        """Whether the partition must be tried without other suspects on the same worker."""
         return bool(self.alone or self.asides)
 
 
 @define(eq=False)
 class Suspects:
-    """The suspects among the partitions with one name, at the wall-clock time ``now``."""
+    """The suspect partitions of one partition set, evaluated at the wall-clock time ``now``."""
 
     now: float
     parts: dict[int, Suspect] = field(factory=dict)
     crashed_at: float = 0.0
-    """The time of the last crash of an owner."""
+    """The wall-clock time of the most recent crash of an owner."""
     tolerance: int = 0
-    """The number of recent false alarms, and of crashes that had other causes."""
+    """The number of recent false alarms and unexplained crashes, up to TOLERANCE_MAX."""
     false_alarm_at: float = 0.0
-    """The time of the last of them."""
+    """The wall-clock time of the last false alarm or unexplained crash."""
     waits: list[float] = field(factory=list, init=False)
-    """The seconds after which something changes by itself."""
+    """Delays, in seconds, after which a timeout expires and the keeper must check again."""
     new_aside: list[int] = field(factory=list, init=False)
     """The partitions that :meth:`blame` has set aside."""
 
@@ -108,9 +127,11 @@ class Suspects:
         return part in self.parts and self.parts[part].state == "trial"
 
     def blame(self, ages: Mapping[int, float], has_other_cause: bool, survived: float) -> None:
-        """Note the crash of a worker that has had partitions for ``ages`` seconds.
+        """Record a worker's crash against the partitions that it owned.
 
-        The oldest of the other workers has ``survived`` for so many seconds.
+        :param ages: For each of the worker's partitions, how many seconds the worker had owned it.
+        :param has_other_cause: Whether the worker itself is the more likely cause.
+        :param survived: The longest uptime among the other workers, in seconds.
         """
         self.crashed_at = self.now
         crashes = {part: self.parts[part].crashes for part in ages if part in self.parts}
@@ -118,9 +139,12 @@ class Suspects:
         if any(each.crashes > most and not each.asides for each in self.parts.values()):
             self.tolerate()
         tried = [part for part in ages if self.is_on_trial(part)]
-        # A trial explains the crash, but must not hide suspects that have not had to wait yet.
+        # If a trial was running, it explains the crash, so the worker's healthy partitions are not
+        # blamed.  Repeat suspects still are, or trials would mask those that are not yet waiting.
         blamed = [part for part in crashes if crashes[part] > 1] if tried else list(ages)
-        if len(tried) != 1:  # so single suspects are not the only cause of crashes
+        # No solo trial explains this crash, so earlier solo crashes may also have had another
+        # cause.
+        if len(tried) != 1:
             self.parts |= {n: replace(it, alone=0) for n, it in self.parts.items() if it.alone}
         for part in blamed:
             before = self.parts.get(part)
@@ -133,14 +157,15 @@ class Suspects:
         self.new_aside += (part for part in tried if self.parts[part].state == "aside")
 
     def tolerate(self) -> None:
-        """Note that a worker has crashed for another reason than the suspects."""
+        """Raise the tolerance, because a worker crashed for a reason other than the suspects."""
         self.tolerance = min(self.tolerance + 1, TOLERANCE_MAX)
         self.false_alarm_at = self.now
 
     def _blamed(
         self, before: Suspect, age: float, is_alone: bool, is_excused: bool, survived: float
     ) -> Suspect:
-        if before.crashes > 1:  # after this time it is cleared, unless the clock has changed
+        # A suspect is cleared after trial_seconds, so a greater age means that the clock jumped.
+        if before.crashes > 1:
             age = min(age, before.trial_seconds)
         delay = round(min(max(age, before.delay / 2), WATCHED_SECONDS), 1)
         crashes = before.crashes + 1
@@ -162,9 +187,9 @@ class Suspects:
     # -- time ------------------------------------------------------------------------------------
 
     def advance(self, ages: Mapping[int, float]) -> None:
-        """Clear the partitions that are served for long enough, and end the pauses of others.
+        """Apply timeouts: clear suspects that have run long enough, and retry set-aside ones.
 
-        ``ages`` has the seconds for which each served suspect has had its owner.
+        ``ages`` maps each running suspect to the seconds since its owner received it.
         """
         if elapsed(self.false_alarm_at, self.now) >= WATCHED_SECONDS:
             self.tolerance = 0
@@ -176,7 +201,9 @@ class Suspects:
                     self.retry(part)
             elif part not in ages:
                 continue
-            elif each.state == "waiting":  # a keeper of an older release has assigned it
+            # A keeper of an older release assigned this waiting partition.  Treat that as its
+            # trial.
+            elif each.state == "waiting":
                 self.parts[part] = replace(each, state="trial", since=0.0)
             elif each.crashes <= 1:
                 if self._is_over(ages[part], WATCHED_SECONDS, slack=10.0):
@@ -190,11 +217,11 @@ class Suspects:
             self.tolerate()
 
     def retry(self, part: int) -> None:
-        """End the pause of a partition that is set aside."""
+        """End the backoff of a set-aside partition, and queue it for a trial."""
         self.parts[part] = replace(self.parts[part], state="waiting", since=0.0)
 
     def _is_over(self, passed: float, seconds: float, slack: float = 0.0) -> bool:
-        """Tell whether a time is over; if not, ask to be called again up to ``slack`` later."""
+        """Return whether ``seconds`` have passed; if not, schedule a check ``slack`` after that."""
         if passed < seconds:
             self.waits.append(seconds - passed + slack)
         return passed >= seconds
@@ -202,9 +229,10 @@ class Suspects:
     # -- trials ----------------------------------------------------------------------------------
 
     def start_trials(self, waiting: Mapping[int, int], busy: Collection[int]) -> Iterator[int]:
-        """Yield the waiting partitions that start now.
+        """Start the trials that are due, and yield their partitions.
 
-        ``waiting`` has the worker for each of them.  The workers in ``busy`` have a trial already.
+        ``waiting`` maps each waiting partition to the worker that would try it.  The workers in
+        ``busy`` are already running a trial.
         """
         queues: defaultdict[int, list[int]] = defaultdict(list)
         for part, worker in waiting.items():
@@ -226,7 +254,11 @@ class Suspects:
         return self._is_over(elapsed(self.crashed_at, self.now), calm)
 
     def _next_trial(self, queue: list[int], is_busy: bool) -> list[int]:
-        """Return so many partitions of one worker's queue that none has to wait for too long."""
+        """Return the partitions in one worker's queue whose trial should start now.
+
+        The batch is as small as possible while still letting every suspect in the queue start
+        within ``WAIT_SECONDS``.  Suspects that need a solo trial go last, one at a time.
+        """
         parts = self.parts
         several = [part for part in queue if not parts[part].is_single]
         waited = {part: elapsed(parts[part].since, self.now) for part in several}

@@ -1,9 +1,12 @@
-"""The keeper assigns partitions to workers that join, and reassigns those of workers that end.
+"""The keeper: the controller that reassigns partitions as workers join, leave and crash.
 
-Every node has a keeper, but only that of the leader acts.  It watches the keys of all partitions.
-After a change, it reads all keys of the same name, and commits the transaction that :func:`assign`
-computes from them.  The transaction has no effect if another keeper was faster.
-Reports of loads are not urgent: they wait for the next round of balancing.
+Every node has a keeper, but only the leader's is active.  It watches the keys of all partition
+sets.  When a set changes, the keeper reads all of the set's keys and commits the transaction that
+:func:`assign` computes from them.  The transaction is conditional, so it has no effect if another
+keeper committed first.
+
+Load reports do not trigger an assignment immediately.  They are handled in the next *round*, a
+rebalancing pass that runs at most every ``ROUND_SECONDS``.
 """
 
 from __future__ import annotations
@@ -37,28 +40,31 @@ from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import Unavailable, UringError
 
 SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0
-"""New workers get their first partitions together: when none has joined for SETTLE_SECONDS, or when
-the first of them has waited for SETTLE_SECONDS_MAX."""
+"""The debounce for joining workers, so that workers started together are assigned together.
+
+They receive partitions once no worker has joined for SETTLE_SECONDS, or once the first of them has
+waited for SETTLE_SECONDS_MAX.
+"""
 TICK_SECONDS = 0.1
 RETRY_SECONDS = 1.0
 COUNT_SECONDS = 1.0
-"""The time from an assignment to the update of the metrics."""
+"""The delay after an assignment until the keeper rereads the keys to update the metrics."""
 ROUND_SECONDS = 5.0
-"""The shortest time between two rounds of balancing by load."""
+"""The minimum interval between two rounds of load balancing."""
 LARGE_KEYS = 500
-"""The number of keys above which an assignment is computed in a thread."""
+"""The number of keys above which an assignment is computed in a thread, not on the reactor."""
 
 
 @define
 class _Rounds:
-    """The rounds of balancing of the partitions with one name."""
+    """Rate-limits the rounds of load balancing for one partition set."""
 
     next_at: float
     is_needed: bool = True
     """Whether anything has changed since the last round."""
 
     def begin(self, now: float) -> bool:
-        """Return whether it is time for a round, and if so, begin it."""
+        """Start a round if the minimum interval has passed, and return whether it has."""
         if now < self.next_at:
             return False
         self.next_at = now + ROUND_SECONDS
@@ -74,17 +80,17 @@ class Keeper:
     _wall_time: Callable[[], float] = time.time
     _log: Logger = field(factory=lambda: Logger(namespace="uring.keeper"))
     _subscription: Subscription | None = field(default=None, init=False)
-    """The watch of all partitions; None while this node does not lead."""
+    """The watch on all partition keys; None while this node is not the leader."""
     _changed: dict[str, None] = field(factory=dict, init=False)
-    """The names whose owners must be computed again."""
+    """The partition sets whose assignment must be recomputed, as an ordered set of names."""
     _later: dict[str, float] = field(factory=dict, init=False)
-    """The names whose owners must be computed again later, and when."""
+    """For each partition set, the time at which its assignment must be recomputed."""
     _settled: dict[str, frozenset[int]] = field(factory=dict, init=False)
-    """For each name, the workers that can get partitions."""
+    """For each partition set, the workers that are past the join debounce (SETTLE_SECONDS)."""
     _joining: dict[str, tuple[int, float, float]] = field(factory=dict, init=False)
-    """For each name, the number of waiting workers, and when the first and the last joined."""
+    """For each partition set: how many new workers wait, and the first and last join times."""
     _rounds: dict[str, _Rounds] = field(factory=dict, init=False)
-    """The names that are balanced by load."""
+    """The state of the rounds for each partition set that is balanced by load."""
     _is_working: bool = field(default=False, init=False)
     _tick_call: IDelayedCall | None = field(default=None, init=False)
 
@@ -109,7 +115,7 @@ class Keeper:
         self._work()
 
     def _follow(self) -> None:
-        """Watch the partitions as the new leader, and check all of them once."""
+        """On becoming the leader, watch the partition keys and check every set once."""
         try:
             self._subscription = self._engine.watch(Watch(prefix=PREFIX), self)
         except Unavailable:
@@ -126,12 +132,12 @@ class Keeper:
             each.clear()
 
     def _by_name(self) -> tuple[dict[str, Any], ...]:
-        """Return everything that is known about existing partitions."""
+        """Return the dictionaries, keyed by set name, that are valid only while leading."""
         measured = self._engine.measures.partitions, self._engine.measures.partition_details
         return self._settled, self._joining, self._rounds, *measured
 
     def _forget(self, name: str) -> None:
-        """Remove all traces of deleted partitions, also the counters, which outlast a term."""
+        """Drop all state of a deleted set, including the counters that survive a leader change."""
         measures = self._engine.measures
         for each in (*self._by_name(), measures.partition_crashes):
             each.pop(name, None)
@@ -146,8 +152,8 @@ class Keeper:
 
     def _failed(self, failure: Any) -> None:
         if not failure.check(UringError):
-            self._log.failure("the partitions could not be read", failure=failure)
-        self._unfollow()  # the next tick begins again
+            self._log.failure("failed to list the partition sets", failure=failure)
+        self._unfollow()  # the next tick subscribes again
 
     # -- assignments -----------------------------------------------------------------------------
 
@@ -166,25 +172,26 @@ class Keeper:
                 self._log.debug("will retry assigning {name}: {error}", name=name, error=error)
                 self._later[name] = 0.0
             except Exception:
-                self._log.failure("the partitions {name} cannot be assigned", name=name)
+                self._log.failure("failed to assign the partitions of {name}", name=name)
                 self._later[name] = self._clock.seconds() + RETRY_SECONDS
         self._is_working = False
 
     async def _assign(self, name: str) -> None:
-        """Commit the next change of the owners, if there is one."""
-        self._later.pop(name, None)  # this check replaces it
+        """Compute and commit the next ownership changes of one partition set, if any."""
+        self._later.pop(name, None)  # this run replaces any scheduled one
         is_round = name in self._rounds and self._rounds[name].begin(self._clock.seconds())
         (keys,) = await read(self._engine, partitions_range(name), stale=True)
-        if keys.more:  # the missing workers would be taken for dead
+        # The read was truncated.  Workers that are missing from it would be treated as dead.
+        if keys.more:
             self._log.warn(
-                "the partitions {name} are not assigned, because the keys below partitions/{name}/"
-                " are too large; move other data away from there",
+                "cannot assign the partitions of {name}: the keys below partitions/{name}/"
+                " are too large to read; move any other data out of that prefix",
                 name=name,
             )
             return
         is_large = len(keys.items) > LARGE_KEYS
         found = await compute(self._engine, lambda: load(name, keys.items), is_large)
-        if not found.count:  # they were deleted, or never existed
+        if not found.count:  # the set was deleted, or never existed
             self._forget(name)
             return
         too_new = self._too_new(found)
@@ -211,7 +218,7 @@ class Keeper:
         if not found.is_by_load:
             self._rounds.pop(found.name, None)
             return
-        # A new keeper waits, because the previous one may just have had a round.
+        # Delay the first round, because the previous leader's keeper may have just run one.
         rounds = self._rounds.setdefault(found.name, _Rounds(self._clock.seconds() + ROUND_SECONDS))
         rounds.is_needed |= last.needs_round or not was_round
         if rounds.is_needed:
@@ -225,7 +232,7 @@ class Keeper:
         measures.partition_crashes[name] += len(done.crashes.new)
         for part in done.crashes.suspects.new_aside:
             self._log.warn(
-                "partition {part} of {name} is set aside, because it crashes its workers",
+                "partition {part} of {name} is set aside because it keeps crashing its workers",
                 part=part,
                 name=name,
             )
@@ -242,11 +249,12 @@ class Keeper:
             measures.partition_details[found.name] = details
 
     def _too_new(self, found: Partitions) -> frozenset[int]:
-        """Return the new workers that must wait, because others may start at the same time."""
+        """Return the workers that just joined and must wait in case more are about to join."""
         name = found.name
         now = self._clock.seconds()
         workers = frozenset(found.workers)
-        # If there are owners already when this node becomes the leader, no worker has to wait.
+        # If the set already has owners when this node becomes the leader, its workers are not new,
+        # so none of them has to wait.
         settled = self._settled.get(name, workers if found.owned else frozenset())
         new = workers - settled
         count, first, last = self._joining.pop(name, (0, now, now))
@@ -281,7 +289,8 @@ class Keeper:
         self._subscription = None
 
     def subscribed(self, revision: int) -> None:
-        # On etcd, the watch begins later than the first read, which may lack the first workers.
+        # On etcd, the watch starts after the initial read, so workers that joined in between would
+        # be missed.  Read again now that the watch is active.
         if self._subscription is not None:
             Deferred.fromCoroutine(self._find_all()).addErrback(self._failed)
 

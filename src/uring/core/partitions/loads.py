@@ -1,8 +1,11 @@
-"""The loads of partitions, as the workers report them and the keeper notes them.
+"""The measured loads of partitions, as reported by workers and saved by the keeper.
 
-The report of a worker ends with its lease, just when its partitions must be placed.  The keeper
-therefore copies all loads into ``keeper/loads`` whenever they have changed noticeably.  The keys
-``keeper/samples/N`` have the recent loads of the workers, for people only.
+A worker's report is deleted with its lease, which is exactly when the keeper needs the loads to
+reassign that worker's partitions.  The keeper therefore copies all loads to ``keeper/loads``
+whenever they change noticeably.  The keys ``keeper/samples/N`` hold a history of each worker's
+load, which is used only for display.
+
+A worker's *fullness* is its load divided by its fair share of the total load.
 """
 
 from __future__ import annotations
@@ -20,27 +23,28 @@ from uring.core.placement.by_load import best_level
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 IDLE_SHARE = 0.01
-"""The part of the mean load that each partition counts in addition, so that idle ones spread."""
+"""The fraction of the mean load added to every partition, so that idle ones are spread out too."""
 MEASURING_SECONDS = 20.0
-"""The time in which a worker reports the load of a new partition."""
+"""How long the keeper waits for a worker to report the load of a new partition."""
 NOTICEABLE = 0.1
-"""The sum of all changes, relative to the whole load, after which the loads are noted again."""
+"""The total change, as a fraction of the total load, above which the keeper saves the
+loads again."""
 TOO_HEAVY = 1.2
-"""The fullness that a worker would have with one partition, above which that is reported."""
+"""A partition is reported as too heavy if its load alone exceeds this multiple of a fair share."""
 SAMPLES, SAMPLE_SECONDS = 60, 15.0
-"""The number of samples that are kept, and the shortest time between two of them."""
+"""The number of load samples to keep, and the minimum interval between two samples."""
 
 
 class Noted(Struct, frozen=True):
-    """The value of the key ``keeper/loads``."""
+    """The keeper's saved copy of the loads, stored in the key ``keeper/loads``."""
 
     loads: list[Load | None] = []
     unsettled_at: float = 0.0
-    """The wall-clock time when the loads became known, or were last found very uneven."""
+    """The wall-clock time when the loads first became known or were last found very uneven."""
 
 
 class Sample(Struct, frozen=True):
-    """The value of a key ``keeper/samples/N``."""
+    """The load of each worker at one point in time, stored in a key ``keeper/samples/N``."""
 
     at: float
     workers: dict[str, Load]
@@ -52,12 +56,12 @@ _SAMPLE = Decoder(Sample)
 
 @frozen
 class Loads:
-    """The known loads of the partitions with one name."""
+    """The known loads of one partition set."""
 
     measured: list[float | None]
     """The load of each partition; None if no worker reports it."""
     mean: float
-    """The mean of the measured loads, with which the others count."""
+    """The mean of the measured loads, which is also assumed for unmeasured partitions."""
     noted: Noted
     is_complete: bool
     """False while workers are measuring partitions for the first time."""
@@ -67,14 +71,14 @@ class Loads:
         return self.mean if load is None else load
 
     def for_placement(self, part: int) -> float:
-        """Return a positive load, even if all partitions are idle."""
+        """Return the partition's load relative to the mean.  It is positive even when idle."""
         return self.of(part) / self.mean + IDLE_SHARE if self.mean else 1.0
 
     def by_worker(self, served: Mapping[int, list[int]]) -> dict[int, float]:
         return {worker: sum(map(self.of, parts)) for worker, parts in served.items()}
 
     def has_changed(self) -> bool:
-        """Tell whether the loads differ noticeably from those that are noted."""
+        """Return whether the loads differ noticeably from the copy in ``keeper/loads``."""
         if len(self.noted.loads) != len(self.measured):
             return True
         pairs = zip(self.measured, self.noted.loads, strict=True)
@@ -83,7 +87,7 @@ class Loads:
 
 
 def read_loads(found: Partitions, now: float) -> Loads | None:
-    """Return the loads; None if partitions are balanced by their number, or none is measured."""
+    """Return the set's loads, or None if it is balanced by count or nothing is measured yet."""
     if not found.is_by_load:
         return None
     noted = found.note("loads", _NOTED) or Noted()
@@ -117,11 +121,11 @@ class Evenness:
     totals: dict[int, float]
     """The load of each running worker."""
     fullness: dict[int, float]
-    """The load of each worker that can get partitions, relative to its share of the whole."""
+    """For each worker with a positive weight, its load divided by its fair share."""
     imbalance: float | None
-    """The load of the fullest worker, relative to the best that is possible."""
+    """The fullest worker's load, relative to the best achievable distribution."""
     too_heavy: dict[int, float]
-    """The partitions that overload any worker, each with the fullness that it causes."""
+    """The partitions that would overload any worker, with the fullness that each one causes."""
 
 
 def evenness(found: Partitions, loads: Loads) -> Evenness:
@@ -137,19 +141,20 @@ def evenness(found: Partitions, loads: Loads) -> Evenness:
     fullness = {worker: totals[worker] / weight / mean for worker, weight in weights.items()}
     imbalance = max(fullness.values()) * mean / best_level(parts.values(), weights.values())
     share = mean * max(weights.values())
-    # With more workers than partitions, even an ordinary partition is more than a share.
+    # With more workers than partitions, even an average partition exceeds a worker's fair share, so
+    # also compare with the mean load.
     limit = TOO_HEAVY * max(share, loads.mean)
     too_heavy = {part: load / share for part, load in sorted(parts.items()) if load > limit}
     return Evenness(totals, fullness, imbalance, too_heavy)
 
 
 def rounded(load: float) -> float:
-    """Return three significant digits, which keep keys and replies short."""
+    """Round a load to three significant digits, to keep stored values and responses short."""
     return float(f"{load:.3g}")
 
 
 def read_samples(found: Partitions) -> list[Sample]:
-    """Return the samples, the oldest first."""
+    """Return the stored load samples, oldest first."""
     return list(filter(None, (found.note(name, _SAMPLE) for name in _sample_names(found))))
 
 
@@ -158,7 +163,11 @@ def _sample_names(found: Partitions) -> list[str]:
 
 
 def next_sample(found: Partitions, totals: Mapping[int, float], now: float) -> Put | float | None:
-    """Return how to store the workers' loads, or the seconds until then; None without a change."""
+    """Return the operation that stores a new sample of the workers' loads.
+
+    If the previous sample is too recent, return the seconds to wait instead.  If the loads have not
+    changed, return None.
+    """
     workers = {found.worker_name(id_) or "": rounded(total) for id_, total in totals.items()}
     names = _sample_names(found)
     last = found.note(names[-1], _SAMPLE) if names else None

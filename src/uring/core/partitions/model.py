@@ -1,6 +1,6 @@
-"""Partitions of work, the workers that share them, and the keys in which both are stored.
+"""The stored state of a partition set: its workers and the owner of each partition.
 
-:mod:`uring.core.recipes.partitions` describes the keys.
+:mod:`uring.core.recipes.partitions` describes the key layout.
 """
 
 from __future__ import annotations
@@ -27,98 +27,101 @@ _ID = re.compile(rb"[1-9]\d*")
 _OWNER = re.compile(rb"([1-9]\d*)/(0|[1-9]\d*)")
 T = TypeVar("T")
 Load: TypeAlias = Annotated[float, Meta(ge=0, le=1e300)]
-"""Load per second, in any unit.  The sum of all loads must not overflow."""
+"""Load per second, in any unit.  The upper bound keeps the sum of all loads from overflowing."""
 Number: TypeAlias = Annotated[int, Meta(ge=0, lt=COUNT_MAX)]
 Ranges: TypeAlias = list[tuple[Number, Number]]
-"""Partitions, as the first and the last number of each range."""
+"""A set of partition numbers, as inclusive (first, last) ranges."""
 
 
 class WorkerRecord(Struct, frozen=True):
-    """The value of a key ``workers/ID``."""
+    """A worker's registration, stored in the key ``workers/ID``."""
 
     name: str = ""
     weight: int = 1
-    """A worker with the weight 0 gets no partitions, and hands over those that it has."""
+    """The worker's relative share of the partitions.  With weight 0, it hands all of them over."""
     zone: str = ""
     value: str = ""
     drained: int = 0
-    """The former weight of a worker that has the weight 0 because it was drained."""
+    """The weight to restore when a drained worker is undrained; 0 if it is not drained."""
     balance: str = "count"
-    """With "load", the worker reports the loads of its partitions."""
+    """The balancing mode: "count", or "load" if the worker reports its partitions' loads."""
     host: str = ""
-    """Empty for workers of older releases, which also lack the remaining fields."""
+    """The worker's host name.  Workers before 0.3.0 omit this field and the following ones."""
     pid: int = 0
     started_at: int = 0
     """The wall-clock time when the process started."""
     command: str = ""
-    """A hash of the command line, which itself may contain secrets."""
+    """A hash of the command line.  The command line is not stored, as it may contain secrets."""
     replaces: int = 0
-    """The previous ID of a worker that has joined again, for example after an outage."""
+    """The worker's previous ID if it has rejoined, for example after an outage; otherwise 0."""
 
 
 class Report(Struct, frozen=True):
-    """The value of a key ``reports/ID``.  Workers of older releases have none."""
+    """A worker's status report, stored in ``reports/ID``.  Workers of older releases send none."""
 
     seen: int = 0
-    """The token of the newest partition that the worker has received."""
+    """The fencing token of the newest partition that the worker has received."""
     failing: tuple[int, ...] = ()
-    """The partitions whose work fails again and again."""
+    """The partitions whose work keeps failing on this worker."""
     loads: dict[int, Load] = {}
     """The smoothed load of each partition that the worker has measured."""
 
 
 class Stopped(Struct, frozen=True):
-    """The value of a key ``stopped/NAME``."""
+    """A marker in ``stopped/NAME`` that reserves a worker's partitions while it restarts."""
 
     worker: int
 
 
 class Paused(Struct, frozen=True):
-    """The value of the key ``paused``."""
+    """The partitions that an operator has paused, stored in the key ``paused``."""
 
     count: Annotated[int, Meta(ge=1)]
-    """The number of partitions when this was stored."""
+    """The partition count that ``ranges`` refers to; the set may have been resized since."""
     ranges: Ranges
 
 
 class Ownership(Struct, frozen=True, omit_defaults=True, gc=False):
-    """The value of a key ``owners/ID/NUMBER``."""
+    """One worker's ownership of one partition, stored in the key ``owners/ID/NUMBER``."""
 
     count: int
-    """The number of partitions when this one was assigned."""
+    """The partition count at the time of the assignment; the set may have been resized since."""
     next: str | None = None
-    """The name of the worker that gets the partition when the owner has stopped its work."""
+    """The name of the next owner.  Setting it tells the current owner to stop its work."""
     told_at: int = 0
-    """The wall-clock time when the owner was told to stop its work, for people only."""
+    """The wall-clock time when the owner was told to stop.  It is used only for display."""
     released: bool = False
-    """Whether the owner has stopped its work."""
+    """Whether the owner has confirmed that its work on the partition has stopped."""
     failed: bool = False
-    """Whether the owner has given the partition up, because the work failed repeatedly."""
+    """Whether the owner released the partition because its work kept failing."""
     failed_on: int = 0
-    """The earlier owner that has given the partition up; the present one must keep it."""
+    """The ID of a previous owner on which the work kept failing, or 0.
+
+    While this is set, the current owner must keep the partition even if the work fails again.
+    """
     failed_at: int = 0
-    """The wall-clock time when the present owner got it from there."""
+    """The wall-clock time when the partition moved away from the worker ``failed_on``."""
     assigned_at: int = 0
-    """The wall-clock time when the owner got the partition."""
+    """The wall-clock time when the owner received the partition, in whole seconds."""
     assigned_ms: int = 0
-    """The milliseconds of that time; older releases accept only whole seconds there."""
+    """The milliseconds of ``assigned_at``, kept apart because older releases need an int there."""
     load: Load | None = None
-    """The load that the previous owner has measured."""
+    """The partition's load as measured by the previous owner."""
 
     def age(self, now: float) -> float:
-        """Return for how long the owner has had the partition."""
+        """Return the number of seconds since the owner received the partition."""
         return elapsed(self.assigned_at + self.assigned_ms / 1000, now)
 
 
 class Owned(Struct, frozen=True, gc=False):
-    """A partition and its owner."""
+    """A parsed ``owners/ID/NUMBER`` key: a partition, its owner and its fencing token."""
 
     number: int
     worker: int
     ownership: Ownership
     token: int
     revision: int
-    """The mod revision of the key."""
+    """The key's mod revision."""
 
 
 _OWNERSHIP = Decoder(Ownership)
@@ -131,24 +134,24 @@ _PAUSED = Decoder(Paused)
 
 @define(eq=False)
 class Partitions:
-    """All keys of one name, as they were read at one revision."""
+    """A snapshot of one partition set: all of its keys, read at one revision."""
 
     name: str
     count: int = 0
     revision: int = 0
-    """The revision of the last assignment; 0 if there are no partitions with this name."""
+    """The revision of the last assignment; 0 if the partition set does not exist."""
     workers: dict[int, WorkerRecord] = field(factory=dict)
-    """The running workers in the order in which they joined."""
+    """The running workers by ID, in the order in which they joined."""
     worker_keys: dict[int, KeyValue] = field(factory=dict)
     reports: dict[int, Report] = field(factory=dict)
     owned: list[Owned] = field(factory=list)
     stopped: dict[int, str] = field(factory=dict)
-    """The names of the stopped workers that should return."""
+    """The names, by ID, of workers that were told to stop and are expected to restart."""
     paused: set[int] = field(factory=set)
     paused_revision: int = 0
-    """The mod revision of the key ``paused``; 0 if there is none."""
+    """The mod revision of the key ``paused``; 0 if the key does not exist."""
     notes: dict[str, KeyValue] = field(factory=dict)
-    """The keys below ``keeper/``."""
+    """The keeper's *notes*: the keys below ``keeper/``, in which it persists its own state."""
 
     @property
     def keys(self) -> Keys:
@@ -158,7 +161,7 @@ class Partitions:
         return stored(self.keys.owner(worker, number))
 
     def note(self, name: str, decoder: Decoder[T]) -> T | None:
-        """Return a note of the keeper; None if it is missing or invalid."""
+        """Return the decoded value of ``keeper/NAME``, or None if it is missing or invalid."""
         return _decode(self.notes[name].value, decoder) if name in self.notes else None
 
     def note_revision(self, name: str) -> int:
@@ -169,40 +172,46 @@ class Partitions:
 
     @property
     def is_by_load(self) -> bool:
-        """Whether the partitions are balanced by load, because any worker asks for that."""
+        """Whether the set is balanced by load, which is the case if any worker requests it."""
         return any(each.balance == "load" for each in self.workers.values())
 
     def has_rejoined(self, worker: int) -> bool:
-        """Return whether the process of a former worker is running with a new ID."""
+        """Return whether the process that had the ID ``worker`` has rejoined with a new ID."""
         return any(each.replaces == worker for each in self.workers.values())
 
     def worker_name(self, worker: int) -> str | None:
-        """Return the name of a running worker, or of one that should return; None for others."""
+        """Return the name of a running or restarting worker, or None if the ID is unknown."""
         found = self.workers.get(worker)
         return self.stopped.get(worker) if found is None else found.name or str(worker)
 
     def candidates(self) -> dict[str, int]:
-        """Return the workers that want partitions, by name; of the same name, only the newest."""
+        """Return the IDs of workers with a positive weight, by name.  The newest of a name wins."""
         return {it.name or str(id_): id_ for id_, it in self.workers.items() if it.weight > 0}
 
     def is_served(self, owned: Owned) -> bool:
-        """Tell whether the owner of a partition may still work on it.
+        """Return whether the partition's owner is alive and has not released the partition.
 
-        A key that is older than its worker was copied from a cluster where another one had this ID.
+        An ownership key that is older than its worker's key does not count.  Such a key was copied
+        from another cluster, where the same ID belonged to a different worker.
         """
         joined = self.worker_keys.get(owned.worker)
         is_running = joined is not None and joined.create_revision < owned.token
         return is_running and not owned.ownership.released
 
     def parts(self, owned: Owned) -> range:
-        """Return the partitions that share keys with one that may have been counted differently."""
+        """Return the current partition numbers that the ownership ``owned`` covers.
+
+        Usually that is only ``owned.number``.  After a resize, an ownership from the old count
+        covers several: when 4 partitions become 8, the old partition 1 covers 1 and 5.
+        """
         step = gcd(self.count, owned.ownership.count)
         return range(owned.number % step, self.count, step)
 
     def conflicts(self) -> set[Owned]:
-        """Return the owners that the keeper cannot have assigned: others have changed the keys.
+        """Return the ownerships that the keeper cannot have created.
 
-        They share a partition, or the number of partitions is no multiple of the former one.
+        These result from other clients editing the keys: two ownerships cover the same partition,
+        or the current partition count is not a multiple of the count in the ownership.
         """
         owners = Counter(part for each in self.owned for part in self.parts(each))
         shared = {part for part, count in owners.items() if count > 1}
@@ -214,11 +223,11 @@ class Partitions:
         }
 
     def count_unserved(self) -> int:
-        """Return how many partitions nobody works on."""
+        """Return the number of partitions that no worker is working on."""
         return self.count - len({part for each in self.served().values() for part in each})
 
     def served(self) -> dict[int, list[int]]:
-        """Return the partitions of each running worker."""
+        """Return the partitions that each running worker is working on, by worker ID."""
         found: dict[int, list[int]] = {worker: [] for worker in self.workers}
         for each in filter(self.is_served, self.owned):
             found[each.worker] += self.parts(each)
@@ -226,36 +235,37 @@ class Partitions:
 
 
 def stored(key: str) -> bytes:
-    """Return the name under which a key of :class:`Keys` is stored."""
+    """Return the internal key for a client-visible key from :class:`Keys`."""
     return CLIENT + key.encode()
 
 
 def partitions_range(name: str) -> Range:
-    """Return the query of all keys of the partitions ``name``."""
+    """Return a range query for all keys of the partition set ``name``."""
     prefix = stored(Keys(name).prefix)
     return Range(prefix, after(prefix))
 
 
 def name_of(key: bytes) -> str:
-    """Return the name of the partitions that a key belongs to."""
+    """Return the name of the partition set that an internal key belongs to."""
     return key[len(PREFIX) :].partition(b"/")[0].decode(errors="replace")
 
 
 def is_report(key: bytes) -> bool:
-    """Tell whether a key is a worker's report, which changes no owner immediately."""
+    """Return whether a key is a worker's report.  Reports trigger no immediate reassignment."""
     return partitions.kind_of(key[1:]) == "report"
 
 
 def elapsed(since: float, now: float) -> float:
     """Return the seconds between two wall-clock times.
 
-    If the clock was set back, a wait ends early.  Otherwise, it could last for hours.
+    The absolute value makes a wait end early if the clock was set back.  With a negative result,
+    the wait could last for hours.
     """
     return abs(now - since)
 
 
 def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -> list[int]:
-    """Return the partitions in ranges that were stored when there were ``former_count``."""
+    """Expand ranges stored with ``former_count`` partitions to numbers for ``count`` partitions."""
     if former_count < 1 or count % former_count:
         return []
     former = (each for first, last in stored for each in range(first, min(last + 1, former_count)))
@@ -263,7 +273,7 @@ def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -
 
 
 def load(name: str, items: Iterable[KeyValue]) -> Partitions:
-    """Return the partitions that consist of ``items``.  Keys with an invalid value are ignored."""
+    """Parse a partition set from its keys, ignoring keys with an invalid value."""
     found = Partitions(name)
     start = len(stored(found.keys.prefix))
     joined = []
@@ -306,9 +316,13 @@ def _decode(value: bytes, decoder: Decoder[T]) -> T | None:
 # -- the keepers' leader on etcd -------------------------------------------------------------------
 
 KEEPER_KEY = SYSTEM + b"keeper"
-"""On etcd, no node has a keeper: this key's creator leads, as long as its lease lasts."""
+"""The election key for keepers on etcd, where no uring node exists to run the keeper.
+
+The process that creates the key acts as the keeper until its lease expires.
+"""
 _RULES = b"rules=2"
-"""Marks keepers that balance by load, contain crashes, and pause partitions."""
+"""A marker in the election key for keepers that support load balancing, crash isolation and
+pausing.  Keepers of older releases do not write it."""
 
 
 def leader_value(host: str, pid: int) -> bytes:
@@ -316,5 +330,5 @@ def leader_value(host: str, pid: int) -> bytes:
 
 
 def old_keeper(value: bytes) -> str | None:
-    """Return the host and the process ID of a leader of an older release; None for others."""
+    """Return "HOST PID" if an older release wrote this election value, otherwise None."""
     return None if b" rules=" in value else value.decode(errors="replace")

@@ -1,4 +1,4 @@
-"""The recent moves of partitions with their reasons, in the key ``keeper/moves``, for people."""
+"""A log of recent partition moves and their reasons, kept in ``keeper/moves`` for display."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from uring.core.partitions.model import Partitions
 from uring.core.recipes.partitions import ranges
 
 MOVES_KEPT, RANGES_KEPT, WORKERS_KEPT = 30, 20, 5
-"""The number of entries, and of the ranges and workers that each of them names."""
+"""The maximum number of log entries, and of partition ranges and worker names in each entry."""
 
 Reason: TypeAlias = Literal[
     "start",
@@ -36,7 +36,7 @@ Reason: TypeAlias = Literal[
 
 
 class Move(Struct, frozen=True):
-    """The partitions that one assignment has moved for the same reason."""
+    """A log entry: the partitions that one assignment moved for the same reason."""
 
     at: float
     reason: str
@@ -50,13 +50,13 @@ _MOVES = Decoder(list[Move])
 
 
 def read_moves(found: Partitions) -> list[Move]:
-    """Return the recent moves, the newest first."""
+    """Return the recent moves, newest first."""
     return found.note("moves", _MOVES) or []
 
 
 @define
 class MoveLog:
-    """The moves of one assignment."""
+    """Collects the moves that one assignment makes."""
 
     _moves: defaultdict[str, list[tuple[int, str | None, str | None]]] = field(
         factory=lambda: defaultdict(list), init=False
@@ -69,7 +69,7 @@ class MoveLog:
         return Counter({reason: len(each) for reason, each in self._moves.items()})
 
     def puts(self, found: Partitions, now: float) -> list[Put]:
-        """Return the operations that add these moves to the recent ones."""
+        """Return the operations that prepend the collected moves to the stored log."""
         new = []
         for reason, moves in self._moves.items():
             parts, givers, takers = zip(*moves, strict=True)

@@ -1,7 +1,8 @@
-"""The actions of operators on workers and partitions.
+"""Operator commands for workers and partitions, such as drain and pause.
 
-Each action is a pure function from the keys that were read to a transaction, which fails if they
-have changed.  The keeper does the rest.  An action that has been done already changes nothing.
+Each command is a pure function that takes a snapshot of the keys and returns a transaction, which
+fails if the keys have changed since.  The keeper then moves the partitions accordingly.  The
+commands are idempotent.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ NAMES_SHOWN = 10
 
 
 def drain(found: Partitions, worker: str) -> Txn:
-    """Let a worker hand all its partitions over, and get no others.
+    """Make a worker hand over all of its partitions and receive no new ones.
 
-    Its key gets the weight 0, which keepers of all releases understand.
+    This sets the worker's weight to 0, which keepers of all releases understand.
     """
     compares = list[Compare]()
     ops = list[Op]()
@@ -33,7 +34,7 @@ def drain(found: Partitions, worker: str) -> Txn:
 
 
 def undrain(found: Partitions, worker: str, now: float) -> Txn:
-    """Let a worker get partitions again, whether it is drained or on probation."""
+    """Make a worker eligible for partitions again, whether it is drained or on probation."""
     crashes = Crashes(found, now)
     compares = [crashes.unchanged()]
     ops = list[Op]()
@@ -60,7 +61,7 @@ def _set_weight(
 
 
 def _find(found: Partitions, worker: str) -> list[int]:
-    """Return the running workers with a name, an ID, or a process in the form HOST:PID."""
+    """Return the IDs of the running workers that match a name, an ID or HOST:PID."""
     named = [each for each in found.workers if found.worker_name(each) == worker]
     workers = named or [
         id_
@@ -75,12 +76,12 @@ def _find(found: Partitions, worker: str) -> list[int]:
 
 
 def pause(found: Partitions, parts: Collection[int]) -> Txn:
-    """Let nobody work on these partitions."""
+    """Pause the given partitions, so that no worker runs them."""
     return _store_paused(found, found.paused | _checked(found, parts))
 
 
 def resume(found: Partitions, parts: Collection[int], now: float) -> Txn:
-    """End the pause of these partitions, and retry those at once that are set aside."""
+    """Unpause the given partitions, and immediately retry any that are set aside."""
     txn = _store_paused(found, found.paused - _checked(found, parts))
     crashes = Crashes(found, now)
     for part in set(crashes.suspects.with_state("aside")).intersection(parts):
@@ -108,7 +109,7 @@ def _store_paused(found: Partitions, paused: set[int]) -> Txn:
 
 
 def end_wait(found: Partitions, worker: str) -> Txn:
-    """Give the partitions that wait for a stopped worker to others."""
+    """Stop waiting for a stopped worker to restart, so that its partitions are reassigned."""
     if worker not in found.stopped.values():
         names = _some(found.stopped.values())
         known = f"it waits for {names}" if names else "it waits for no worker"

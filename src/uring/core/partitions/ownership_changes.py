@@ -1,11 +1,11 @@
-"""Computes the transaction that brings the owners of partitions nearer to their targets.
+"""Computes the transaction that moves partitions toward their target workers.
 
-:func:`assign` is a pure function from the keys that were read to the next transaction of the
-keeper.  A partition that a running worker owns is never taken from it: the worker is told to stop
-its work, and the partition moves when the worker has confirmed this, or when its lease has ended.
+:func:`assign` is a pure function from a snapshot of the keys to the keeper's next transaction.  A
+partition is never taken from a running worker directly.  The worker is told to stop, and the
+partition moves only after the worker has confirmed that it stopped, or its lease has expired.
 
-If others have changed the keys so that a partition has several owners, all of them must stop.  The
-partition is then assigned anew, so that its owner has the greatest token.
+If another client has edited the keys so that a partition has several owners, all of them must stop.
+The partition is then reassigned, so that its new owner has the highest fencing token.
 """
 
 from __future__ import annotations
@@ -27,39 +27,42 @@ from uring.core.partitions.probation import Crashes
 from uring.utils.batching import batched
 
 CHANGES_MAX = 2000
-"""The most owners that a transaction changes, so that nodes apply it in some ten milliseconds."""
+"""The maximum number of ownership changes per transaction, so that applying one takes only tens of
+milliseconds."""
 GROUP_MAX = 100
-"""Operations of one nested transaction.  etcd counts those of all levels together, up to 128."""
+"""The maximum operations per nested transaction. etcd allows 128, summed over the nesting
+levels."""
 FAILED_CHECK_SECONDS = 60.0
-"""The interval of checks whether a worker on which work has failed can get partitions again."""
+"""How often to check whether a worker on which work failed may receive partitions again."""
 _ENCODE = msgspec.json.encode
 
 
 @frozen
 class Assignment:
-    """The next steps of the keeper."""
+    """The result of :func:`assign`: what the keeper should commit, and when to check again."""
 
     txn: Txn | None
-    """None if nothing has to change."""
+    """The transaction to commit, or None if nothing has to change."""
     is_last: bool
-    """False if another transaction must follow at once."""
+    """False if the changes are incomplete, so that another transaction must follow immediately."""
     waits: list[float]
-    """The seconds after which the result changes although no key does."""
+    """Delays, in seconds, after which the assignment must be recomputed even if no key changes."""
     moves: Counter[str]
     """The number of partitions that the transaction moves, by reason."""
     crashes: Crashes
     loads: Loads | None
     needs_round: bool
-    """Whether balancing must go on, even if no worker reports anything new."""
+    """Whether another round of load balancing is needed even without new load reports."""
 
 
 def assign(
     found: Partitions, too_new: Collection[int] = (), now: float = 0.0, is_round: bool = False
 ) -> Assignment:
-    """Return the next step for partitions that exist.
+    """Compute the keeper's next step for an existing partition set.
 
-    The workers in ``too_new`` get no partitions yet, so that several workers that start together
-    share them at once.  ``now`` is the wall clock.  With ``is_round``, loads are balanced.
+    The workers in ``too_new`` receive no partitions yet, so that workers that start together get
+    their shares in a single step.  ``now`` is the wall-clock time.  If ``is_round`` is true,
+    partitions may also move to even out the load.
     """
     crashes = Crashes(found, now)
     loads = read_loads(found, now)
@@ -121,7 +124,11 @@ def _note_loads(found: Partitions, loads: Loads, is_very_uneven: bool, now: floa
 
 
 def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]:
-    """Tell all owners that conflict to stop; when they know it, delete those that have stopped."""
+    """Resolve conflicting ownerships in two steps.
+
+    First tell every running owner to stop.  Once all have been told, delete the ownership keys of
+    those that have stopped.
+    """
     owners = [each for each in found.owned if each in conflicts]
     running = [each for each in owners if found.is_served(each) and not each.ownership.next]
     for each in running:
@@ -132,7 +139,7 @@ def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]
 
 
 def _stop(found: Partitions, owned: Owned, next_: str | None, now: int) -> Txn:
-    """Tell an owner to stop its work, unless it has released the partition meanwhile."""
+    """Return a transaction that tells an owner to stop, unless it has released the partition."""
     key = found.owner_key(owned.worker, owned.number)
     value = replace(owned.ownership, next=next_, told_at=now, failed_on=0, failed_at=0)
     return Txn((Compare(key, "mod", "=", owned.revision),), (Put(key, _ENCODE(value)),))
@@ -141,9 +148,9 @@ def _stop(found: Partitions, owned: Owned, next_: str | None, now: int) -> Txn:
 def _receivers(
     found: Partitions, too_new: Collection[int], probation: Collection[int]
 ) -> dict[str, int]:
-    """Return the workers that get partitions now, by name.
+    """Return the IDs of the workers that may receive partitions now, by name.
 
-    A worker is not too new if it replaces another one with the same name.
+    A worker in ``too_new`` is still eligible if it replaces a worker with the same name.
     """
     known = {each.ownership.next for each in found.owned}
     known |= {found.worker_name(each) for each in {each.worker for each in found.owned}}
@@ -156,19 +163,19 @@ def _receivers(
 
 @define
 class _Changes:
-    """The operations that bring the owners nearer to the targets."""
+    """Generates the operations that move partitions from their owners to their targets."""
 
     found: Partitions
     receivers: Mapping[str, int]
     targets: Targets
     withheld: Set[int]
-    """The partitions that nobody may work on."""
+    """The partitions that no worker may run, because they are paused or set aside."""
     crashes: Crashes
     loads: Loads | None
     now: float
     log: MoveLog = field(factory=MoveLog, init=False)
     is_unfinished: bool = field(default=False, init=False)
-    """Whether the next transaction must continue this one."""
+    """Whether changes are left over for the next transaction."""
 
     def operations(self, limit: int) -> Iterator[Op]:
         for number, op in enumerate(chain(self._stops(), self._moves()), 1):
@@ -178,7 +185,7 @@ class _Changes:
                 return
 
     def _stops(self) -> Iterator[Op]:
-        """Tell running owners to stop their work, unless they keep the partition."""
+        """Yield operations that tell running owners to stop the partitions that they will lose."""
         found = self.found
         targets = self.targets.names
         for each in found.owned:
@@ -194,13 +201,14 @@ class _Changes:
                         self.log.add(reason, each.number, found.worker_name(each.worker), name)
                     yield _stop(found, each, name, int(self.now))
             elif present.next is None and not self.withheld.isdisjoint(found.parts(each)):
-                # Workers of all releases stop when there is a next owner, even if they are that.
+                # There is no next owner, so name the owner itself.  Workers of every release stop
+                # whenever ``next`` is set, even to their own name.
                 name = found.worker_name(each.worker)
                 self.log.add("pause", each.number, name, None)
                 yield _stop(found, each, name, int(self.now))
 
     def _moves(self) -> Iterator[Op]:
-        """Give the partitions without a running owner to their targets."""
+        """Yield operations that assign partitions without a running owner to their targets."""
         found = self.found
         targets = self.targets.names
         assigned = set[int]()
@@ -211,14 +219,17 @@ class _Changes:
             if found.is_served(each) or not (each.number in targets or each.number in waiting):
                 continue
             if each.worker in found.stopped and len(parts) > 1 and targets.keys().isdisjoint(parts):
-                continue  # the others of these partitions wait for this worker
-            # The old key is deleted first, because CHANGES_MAX may end the transaction here.
+                continue  # the key also covers partitions reserved for this worker
+            # Delete the old key before creating new ones.  CHANGES_MAX may cut the transaction off
+            # at any point, and a partition must never have two owners.
             yield DeleteRange(found.owner_key(each.worker, each.number))
             for part in parts:
                 if part not in targets:
                     continue
                 if part == each.number and self.receivers[targets[part]] == each.worker:
-                    self.is_unfinished = True  # a transaction can change each key only once
+                    # The same key was just deleted, and a transaction can change a key only once,
+                    # so the next transaction recreates it.
+                    self.is_unfinished = True
                 else:
                     self._log_take_over(each, part)
                     yield self._give(part, failed_on(each, self.now))
@@ -256,7 +267,8 @@ class _Changes:
         if present.next is not None and present.released:
             return  # this move was logged when the owner was told to stop
         name = self.found.worker_name(owned.worker) or self.crashes.new.get(owned.worker)
-        # The crash may have been noted earlier, when no worker could take the partition.
+        # The crash may have been recorded by an earlier assignment, when no worker was available to
+        # take the partition.  In that case, the partition is still a suspect.
         has_crashed = owned.worker in self.crashes.new or part in self.crashes.suspects.parts
         reason: Reason = "leave"
         if present.failed:
@@ -276,6 +288,6 @@ class _Changes:
 
 
 def _grouped(ops: Sequence[Op]) -> Iterator[Txn]:
-    """Yield nested transactions, because each level can have only so many operations."""
+    """Split ``ops`` into nested transactions, to stay within the operation limit per level."""
     for group in batched(ops, GROUP_MAX):
         yield Txn((), tuple(group))

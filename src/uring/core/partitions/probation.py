@@ -1,9 +1,13 @@
-"""Crashes of workers: what the keeper notes about them, and which workers are on probation.
+"""Detects worker crashes, and puts crash-looping workers on probation.
 
-The key of a worker is gone when it has crashed, so the keeper notes all running workers in
-``keeper/crashes``.  It changes this key in the transaction that moves the partitions, so that each
-crash counts once, whichever keeper sees it.  :mod:`uring.core.partitions.crash_isolation` judges
-partitions.
+A worker on *probation* receives no partitions until it has stayed up for a while.  Otherwise it
+would take partitions from healthy workers at every restart.  Crashes are counted per *program*,
+which is a worker's identity across restarts: its name, or else its host and command line.
+
+A crashed worker's key disappears with its lease, so the keeper detects crashes by comparing the
+current workers with a list that it stores in ``keeper/crashes``.  It updates that key in the same
+transaction that moves the partitions, so each crash is counted exactly once, even across a leader
+change.  :mod:`uring.core.partitions.crash_isolation` decides whether a partition caused the crash.
 """
 
 from __future__ import annotations
@@ -29,20 +33,21 @@ from uring.core.partitions.model import (
 from uring.core.recipes.partitions import ranges
 
 YOUNG_SECONDS = 30.0
-"""A crash counts against a worker if it has run for less than this time."""
+"""A crash counts toward probation only if the worker had been running for less than this time."""
 PROBATION_CRASHES = 2
 PROBATION_SECONDS, PROBATION_SECONDS_MAX = 10.0, 45.0
-"""The shortest and the longest time for which a worker that keeps crashing must stay up."""
+"""The minimum and maximum time that a crash-looping worker must stay up to receive partitions."""
 STABLE_SECONDS, FORGOTTEN_SECONDS = 60.0, 900.0
-"""Crashes are forgotten when a later process has run for so long, or none was started."""
+"""A program's crash count is cleared once a new process has stayed up for STABLE_SECONDS, and in
+any case FORGOTTEN_SECONDS after the last crash."""
 PROGRAMS_MAX = 1000
 
 
 class RunningWorker(Struct, frozen=True, array_like=True):
-    """A running worker."""
+    """What the keeper remembers about a running worker, for use after the worker's key is gone."""
 
     program: str
-    """The identity of the worker over restarts; empty if it has none."""
+    """The worker's identity across restarts (see :func:`program_of`); empty if it has none."""
     joined_at: float
     is_leaving: bool = False
 
@@ -53,7 +58,7 @@ class Crashed(Struct, frozen=True, array_like=True):
     count: int
     at: float
     uptime: float
-    """The seconds for which the last process has run."""
+    """How many seconds the most recently crashed process had been running."""
 
     @property
     def probation_seconds(self) -> float:
@@ -61,12 +66,12 @@ class Crashed(Struct, frozen=True, array_like=True):
 
 
 class _Note(Struct, frozen=True, omit_defaults=True):
-    """The value of the key ``keeper/crashes``.  Times are those of the wall clock."""
+    """The value of the key ``keeper/crashes``.  All times are wall-clock times."""
 
     members: dict[int, RunningWorker] = {}
     programs: dict[str, Crashed] = {}
     count: int = 0
-    """The number of partitions that ``suspects`` refers to."""
+    """The partition count that the ranges in ``suspects`` refer to."""
     suspects: list[tuple[Suspect, Ranges]] = []
     crashed_at: float = 0.0
     tolerance: int = 0
@@ -84,7 +89,7 @@ def program_of(worker: WorkerRecord) -> str:
 
 @define(eq=False)
 class Crashes:
-    """The note ``keeper/crashes`` at the wall-clock time ``now``, which the methods change."""
+    """A mutable working copy of ``keeper/crashes``, evaluated at the wall-clock time ``now``."""
 
     _found: Partitions
     _now: float
@@ -92,7 +97,7 @@ class Crashes:
     programs: dict[str, Crashed] = field(init=False)
     suspects: Suspects = field(init=False)
     new: dict[int, str] = field(factory=dict, init=False)
-    """The workers whose crashes :meth:`review` has found, with their names."""
+    """The names, by ID, of the workers whose crashes :meth:`review` has just detected."""
     _stored: _Note = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -109,12 +114,12 @@ class Crashes:
         )
 
     def unchanged(self) -> Compare:
-        """Return the comparison that fails if another keeper or an operator changes the note."""
+        """Return a comparison that fails if ``keeper/crashes`` has changed since it was read."""
         key = stored(self._found.keys.notes + "crashes")
         return Compare(key, "mod", "=", self._found.note_revision("crashes"))
 
     def puts(self) -> list[Put]:
-        """Return the operations that store the note, if it has changed."""
+        """Return the operations that write ``keeper/crashes`` back, or none if it is unchanged."""
         suspects = self.suspects
         groups = defaultdict(list)
         for part, suspect in sorted(suspects.parts.items()):
@@ -133,7 +138,7 @@ class Crashes:
     # -- crashes ---------------------------------------------------------------------------------
 
     def review(self) -> None:
-        """Note which workers have joined, left and crashed, and what time has changed."""
+        """Record which workers have joined, left or crashed, and apply any expired timeouts."""
         found = self._found
         now = self._now
         suspects = self.suspects
@@ -157,29 +162,36 @@ class Crashes:
         self._forget()
 
     def _ended(self, worker: int, member: RunningWorker, ages: dict[int, float]) -> None:
-        """Note the end of a worker that has not said that it leaves."""
+        """Handle a worker that disappeared without announcing that it was leaving."""
         before = self.programs.get(member.program)
         count = 0 if before is None else before.count
         if not ages and count < PROBATION_CRASHES:
-            return  # it may have left so quickly that the keeper has not seen that
+            # It owned no partitions, so it may have left cleanly before the keeper saw its
+            # announcement.
+            return
         is_named = member.program.startswith("name ")
         self.new[worker] = member.program.removeprefix("name ") if is_named else str(worker)
         uptime = elapsed(member.joined_at, self._now)
         is_explained = any(map(self.suspects.is_on_trial, ages))
         counts = bool(member.program) and uptime < YOUNG_SECONDS and not is_explained
         if counts:
-            self.programs.pop(member.program, None)  # the oldest ones come first
+            self.programs.pop(member.program, None)  # reinsert, to keep the oldest crashes first
             self.programs[member.program] = Crashed(count + 1, self._now, round(uptime, 1))
-        # If the same worker crashes again while others run, it is more likely the cause.
+        # If the same worker crashes again while other workers keep running, the worker is a more
+        # likely cause than its partitions.
         others = any(each.program != member.program for each in self.members.values())
-        if ages or not self.members:  # the only worker crashes even without the suspects
+        # If the only worker crashes without owning partitions, the suspects were not the cause.
+        # blame() then resets their solo crash counts.
+        if ages or not self.members:
             uptimes = (elapsed(each.joined_at, self._now) for each in self.members.values())
             has_other_cause = counts and is_named and count > 0 and others
             self.suspects.blame(ages, has_other_cause, max(uptimes, default=0.0))
-        else:  # this does not end a calm, because one worker may crash all the time
+        # A worker without partitions crashed while others keep running.  This must not restart the
+        # crash-free period before a trial, or one crash-looping worker could block trials forever.
+        else:
             self.suspects.tolerate()
         if self.suspects.new_aside:
-            self.programs.clear()  # the partition was the cause
+            self.programs.clear()  # a partition caused the crashes, so don't blame the workers
 
     def _forget(self) -> None:
         for member in self.members.values():
@@ -196,7 +208,11 @@ class Crashes:
 
     @staticmethod
     def _is_successor(member: RunningWorker, crashed: Crashed) -> bool:
-        """Tell whether a worker may replace the one that crashed, whose lease may end later."""
+        """Return whether ``member`` may be the restart of the process that crashed.
+
+        A crash is detected only when the lease expires, so the new process may have joined before
+        ``crashed.at``.  Compare with the time when the crashed process joined instead.
+        """
         return member.joined_at > crashed.at - crashed.uptime
 
     # -- probation -------------------------------------------------------------------------------
@@ -207,7 +223,7 @@ class Crashes:
         return 0 if crashed is None else crashed.count
 
     def probation(self) -> dict[int, float]:
-        """Return the workers that get no partitions yet, each with the seconds until it does.
+        """Return the workers on probation, with the seconds until each may receive partitions.
 
         No worker is on probation if that would leave none to do the work.
         """

@@ -1,4 +1,4 @@
-"""Partitions as JSON, for the API, and as metrics."""
+"""Renders the state of partition sets as JSON for the API, and as metrics."""
 
 from __future__ import annotations
 
@@ -18,19 +18,22 @@ from uring.core.partitions.probation import Crashes
 from uring.core.recipes.partitions import ranges
 
 BEGIN_SECONDS, BEGIN_BY_LOAD_SECONDS = 10, 25
-"""The time in which a worker should have reported a new partition; reports of loads are rarer."""
+"""How long a worker may take to acknowledge a new partition before it is shown as idle.
+
+Workers that balance by load get more time, because they send reports less often.
+"""
 
 
 def view_all(
     items: Iterable[KeyValue], now: float, old_keeper: str | None = None
 ) -> list[dict[str, Any]]:
-    """Return the partitions of all names; ``now`` is the wall clock."""
+    """Return the JSON view of every partition set in ``items``; ``now`` is the wall-clock time."""
     found = (load(name, each) for name, each in groupby(items, lambda item: name_of(item.name)))
     return [view(each, now, old_keeper) for each in found if each.count]
 
 
 def view(found: Partitions, now: float, old_keeper: str | None = None) -> dict[str, Any]:
-    """Return the workers and the partitions of each, and the partitions that nobody serves."""
+    """Return the JSON view of one partition set: its workers, their partitions and any problems."""
     parts = found.served()
     crashes = Crashes(found, now)
     loads = read_loads(found, now)
@@ -86,7 +89,7 @@ def view(found: Partitions, now: float, old_keeper: str | None = None) -> dict[s
 
 
 def gauges(found: Partitions, crashes: Crashes, loads: Loads | None) -> dict[str, float]:
-    """Return the values of metrics, by their names."""
+    """Return the gauge values of one partition set, by metric name."""
     values: dict[str, float] = {
         "partitions_paused": len(found.paused),
         "partitions_set_aside": sum(1 for _ in _set_aside(crashes.suspects)),
@@ -132,7 +135,7 @@ def _set_aside(suspects: Suspects) -> Iterator[dict[str, Any]]:
 
 
 def _idle(found: Partitions, now: float) -> Iterator[dict[str, Any]]:
-    """Yield the workers that own partitions and do not work on them, with the reason."""
+    """Yield the workers that own partitions but are not working on them, with the reason."""
     idle: defaultdict[tuple[int, str], list[int]] = defaultdict(list)
     for each in filter(found.is_served, found.owned):
         if reason := _why_idle(found, each, now):
@@ -149,7 +152,7 @@ def _why_idle(found: Partitions, owned: Owned, now: float) -> str | None:
     if report is None or owned.ownership.next is not None:
         return None
     if owned.token > report.seen:
-        assigned_at = owned.ownership.assigned_at  # 0 if an older release has assigned it
+        assigned_at = owned.ownership.assigned_at  # 0 if an older release assigned the partition
         is_by_load = found.workers[owned.worker].balance == "load"
         seconds = BEGIN_BY_LOAD_SECONDS if is_by_load else BEGIN_SECONDS
         return "not_begun" if 0 < assigned_at <= now - seconds else None
@@ -157,7 +160,7 @@ def _why_idle(found: Partitions, owned: Owned, now: float) -> str | None:
 
 
 def _stopping(found: Partitions, now: float) -> Iterator[dict[str, Any]]:
-    """Yield the partitions whose owners have been told to stop, and have not done so yet."""
+    """Yield the partitions whose owners have been told to stop but are still running them."""
     for each in found.owned:
         present = each.ownership
         if found.is_served(each) and present.next is not None:

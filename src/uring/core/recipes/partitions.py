@@ -1,22 +1,23 @@
-"""The keys of partitions.
+"""The key layout of a partition set.
 
-They are ordinary keys of clients, so that workers need only transactions, leases and watches.
-For the partitions with the name ``jobs``, they begin with ``partitions/jobs/``:
+These are ordinary client keys, so workers need only transactions, leases and watches.  For a set
+named ``jobs``, they begin with ``partitions/jobs/``:
 
-- ``count``: the number of partitions.  The keeper stores it again with each assignment, so that its
-  mod revision shows whether partitions were assigned in the meantime.
-- ``workers/ID``: a running worker, attached to its lease; ID is the lease.
+- ``count``: the number of partitions.  The keeper rewrites it with each assignment, so its mod
+  revision shows whether another assignment has happened since it was read.
+- ``workers/ID``: a running worker.  The key is attached to the worker's lease; ID is the lease ID.
 - ``owners/ID/NUMBER``: partition NUMBER belongs to worker ID.  The create revision is the fencing
   token.  Only the keeper creates and deletes these keys
   (:mod:`uring.core.partitions.ownership_changes`).
-- ``reports/ID``: what worker ID has received, which work fails, and the loads of its partitions.
-- ``stopped/NAME``: a worker that was told to stop and should return.  When its own lease has ended,
-  its partitions wait for it until the lease of this key ends.
+- ``reports/ID``: the newest partition that worker ID has received, the partitions whose work is
+  failing, and the measured loads.
+- ``stopped/NAME``: a worker that was told to stop and is expected to restart.  After the worker's
+  own lease is gone, its partitions stay reserved for it until this key's lease expires.
 - ``paused``: the partitions that an operator has paused.
-- ``keeper/...``: the keeper's notes, which the next keeper needs: ``crashes``
+- ``keeper/...``: state that the keeper saves for its successor: ``crashes``
   (:mod:`uring.core.partitions.probation`), ``loads`` and ``samples/N``
   (:mod:`uring.core.partitions.loads`), and ``moves`` (:mod:`uring.core.partitions.move_history`).
-  Single ownership depends on none of them.
+  The guarantee of one owner per partition depends on none of these keys.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from collections.abc import Sequence
 
 PREFIX = "partitions/"
 COUNT_MAX = 1 << 14
-"""The most partitions with one name.  The keeper reads all of them before it assigns any."""
+"""The maximum size of a partition set.  The keeper reads the whole set for each assignment."""
 WEIGHT_MAX = 65_535
 
 _KEY = re.compile(
@@ -38,7 +39,7 @@ _KEY = re.compile(
 
 
 class Keys:
-    """The keys of the partitions ``name``, and the prefixes of those that end with an ID."""
+    """The keys and key prefixes of the partition set ``name``."""
 
     def __init__(self, name: str) -> None:
         self.prefix = prefix = f"{PREFIX}{name}/"
@@ -51,16 +52,19 @@ class Keys:
         self.stopped = f"{prefix}stopped/"
 
     def owner(self, worker: int, number: int | str = "") -> str:
-        """Return the key by which a worker owns a partition, or the prefix of all its keys."""
+        """Return a worker's ownership key for a partition, or without ``number`` their prefix."""
         return f"{self.owners}{worker}/{number}"
 
     def former_worker(self, worker: int) -> str:
-        """Return the key that reserves a worker's partitions after a restore, until it stops."""
+        """Return the key that reserves partitions for a worker from before a backup restore.
+
+        That worker may still be running, so its partitions must not move until it has stopped.
+        """
         return f"{self.stopped}former-worker-{worker}"
 
 
 def partition_number(key: str, count: int) -> int:
-    """Return the number of the partition of ``key``; see docs/reference/partitions.md."""
+    """Return the partition that ``key`` hashes to; see docs/reference/partitions.md."""
     return int.from_bytes(hashlib.sha256(key.encode()).digest()[:8]) % count
 
 
@@ -71,12 +75,12 @@ def kind_of(key: bytes) -> str | None:
 
 
 def workers_that_use(key: bytes) -> bytes | None:
-    """Return the prefix of the workers whose work would be interrupted by a change of ``key``."""
+    """For a ``count`` key, return the prefix of the workers that depend on it; otherwise None."""
     return key.removesuffix(b"count") + b"workers/" if kind_of(key) == "count" else None
 
 
 def worker_of(key: bytes) -> bytes:
-    """Return the worker's key for a key of its ownership, and any other key unchanged."""
+    """Map an ownership key to its worker's key, and return any other key unchanged."""
     found = _KEY.fullmatch(key)
     if found is None or not found["owner"]:
         return key
@@ -84,12 +88,12 @@ def worker_of(key: bytes) -> bytes:
 
 
 def count_in(spans: Sequence[Sequence[int]]) -> int:
-    """Return how many numbers a result of :func:`ranges` contains."""
+    """Return the total number of integers in the inclusive ranges from :func:`ranges`."""
     return sum(last - first + 1 for first, last in spans)
 
 
 def ranges(numbers: Sequence[int]) -> list[list[int]]:
-    """Return the ranges in ascending ``numbers``, each as its first and last number."""
+    """Compress ascending ``numbers`` into inclusive [first, last] ranges."""
     found: list[list[int]] = []
     for number in numbers:
         if found and number == found[-1][1] + 1:
