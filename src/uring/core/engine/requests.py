@@ -17,9 +17,7 @@ ATTEMPTS = 20
 
 
 async def write(engine: Engine, *commands: Command) -> Sequence[Any]:
-    """Submit ``commands`` and return their results.  If any of them fails, raise the
-    first error.
-    """
+    """Submit ``commands`` and return their results, or raise the first error."""
     answers: Deferred[Sequence[Any]] = Deferred()
     engine.submit(commands, partial(_answer, answers))
     return await answers

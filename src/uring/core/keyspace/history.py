@@ -226,9 +226,7 @@ def _first_after(state: Readable, revisions: range, size: int) -> int:
 
 
 def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
-    """Return the revision to compact to, or the current floor if the history is within
-    its limits.
-    """
+    """Return the revision to compact to, or the current floor if no limit is exceeded."""
     newest, size = present(state)
     target = first = floor(state)
     if newest - first > revisions_max:

@@ -253,9 +253,7 @@ def keep_all(
 def _keep(
     transaction: Transaction, name: bytes, record: bytes, is_limited_by_size: bool = False
 ) -> None:
-    """Append a request's hash and result to the queue, and evict the oldest requests if
-    it is full.
-    """
+    """Add a request's hash and result to the queue, evicting the oldest if it is full."""
     following, oldest, size = _counters(transaction)
     place = _PLACE.pack(following)
     transaction.put(name, place + record)

@@ -168,9 +168,7 @@ def delete_all(
 
 
 def note_tokens(transaction: Transaction, batch: Batch, seen: int) -> None:
-    """Update AUTH_REVISION if an event after the first ``seen`` events changed the access
-    tokens.
-    """
+    """Update AUTH_REVISION if any of ``batch.events[seen:]`` changed the access tokens."""
     for event in batch.events[seen:]:
         if type(event) is Change and event.name == AUTH:
             transaction.put(AUTH_REVISION, event.revision.to_bytes(8))

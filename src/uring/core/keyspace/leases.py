@@ -149,9 +149,7 @@ def keys_of_neighbours(
 
 
 def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterator[KeyValue]:
-    """Yield the keys for the ``names`` returned by :func:`keys_of`, and add the reads to
-    ``work``.
-    """
+    """Yield the keys named by :func:`keys_of`, and count the reads in ``work``."""
     work.keys += len(names)
     for name, record in read_all(transaction, names):
         if record is not None:

@@ -53,9 +53,7 @@ class Transaction(Readable, Protocol):
 def read_all(
     transaction: Transaction, keys: Sequence[bytes]
 ) -> Iterator[tuple[bytes, bytes | None]]:
-    """Yield (key, value) for each of ``keys``.  Small values are read in bulk, large ones
-    lazily.
-    """
+    """Yield (key, value) for each key.  Read small values in bulk, and large ones lazily."""
     found = transaction.get_all(keys)
     for key in keys:
         yield key, found[key] if key in found else transaction.get(key)

@@ -164,9 +164,7 @@ class StateMachine:
         return None
 
     def get_keys(self, transaction: Transaction, names: Sequence[bytes]) -> list[RangeResult]:
-        """Return the result of ``Range(name)`` for each name.  This is faster than
-        :meth:`query`.
-        """
+        """Return the result of ``Range(name)`` for each name, faster than :meth:`query`."""
         revision = self.revision(transaction)
         return [
             RangeResult(revision, (KeyValue(name, record),), 1)
@@ -197,9 +195,7 @@ class StateMachine:
         leases.skip_ids(transaction, self.revision(transaction))
 
     def digest(self, state: Readable) -> bytes:
-        """Return a hash of the replicated state.  Replicas at the same log index have
-        equal hashes.
-        """
+        """Return a hash of the state, which is equal on all replicas at the same log index."""
         digest = hashlib.blake2b(digest_size=16)
         (compacted, end), local = history.snapshot_part(state)
         for key, value in state.iterate(b""):

@@ -199,9 +199,7 @@ class Run:
             )
 
     def check_leases(self) -> None:
-        """Check each lease's key limit.  This runs last, so that only the net change in keys
-        counts.
-        """
+        """Check each lease's key limit at the end, so that only the net change counts."""
         for lease in self._leases:
             self._check_lease(lease)
 

@@ -120,9 +120,7 @@ class _Ranges:
 
 
 def _has_distinct_keys(ops: tuple[Op, ...]) -> bool:
-    """Return whether each operation uses a different single key, which rules out duplicates
-    cheaply.
-    """
+    """Return whether each operation uses a different single key: a cheap duplicate check."""
     names = {
         op.key for op in ops if not isinstance(op, Txn) and (isinstance(op, Put) or not op.end)
     }

@@ -56,9 +56,7 @@ class Work:
         return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
 
     def check(self, coming: int = 0) -> None:
-        """Call ``on_heavy`` if the work so far, plus ``coming`` more steps, reaches
-        ``check_from``.
-        """
+        """Call ``on_heavy`` if ``steps`` plus the ``coming`` steps reach ``check_from``."""
         if self.steps + coming >= self.check_from:
             self.check_from = maxsize
             self.on_heavy()

@@ -106,9 +106,7 @@ class Distribution:
                 givers.remove(giver)
 
     def relieve(self, above: float, moves_max: int) -> None:
-        """Offload workers whose fullness exceeds ``above``, moving at most ``moves_max``
-        partitions.
-        """
+        """Offload workers with a fullness over ``above``, in at most ``moves_max`` moves."""
         levels = self._levels
         goal = GOAL * self._best
         givers = {each: None for each in self._workers if levels[each] > above * self._best}
@@ -126,9 +124,7 @@ class Distribution:
                 givers[taker] = None
 
     def _relieve_once(self, giver: int, moves_max: int) -> int | None:
-        """Offload ``giver`` with one move or exchange.  Return the taker, or None if
-        nothing helps.
-        """
+        """Offload ``giver`` by one move or exchange.  Return the taker, or None on failure."""
         levels = self._levels
         others = sorted(self._workers, key=lambda each: self._room(each, self._best), reverse=True)
         takers = [each for each in others if levels[each] < levels[giver]]
@@ -157,9 +153,7 @@ class Distribution:
         return taker
 
     def _room(self, worker: int, level: float) -> float:
-        """Return how much load a worker can add before reaching ``level``.  Negative if it is
-        above.
-        """
+        """Return the load a worker can add before reaching ``level`` (negative if above it)."""
         return (level - self._levels[worker]) * self._weights[worker]
 
     def _choose(self, giver: int, taker: int, down_to: float, up_to: float) -> int | None:

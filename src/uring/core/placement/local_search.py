@@ -114,9 +114,7 @@ class _Search:
                 self._exchange()
 
     def _use_path(self) -> bool:
-        """Apply the first augmenting path that lowers the cost, and return whether there
-        was one.
-        """
+        """Apply the first augmenting path that lowers the cost.  Return False if none does."""
         paths = PathFinder(self.state, self._owner_before, self._may_own, list(self.limits))
         for vnode in sorted(self.costs):
             steps = paths.find(vnode)
@@ -145,9 +143,7 @@ class _Search:
         self._restore_best()
 
     def _is_best(self) -> bool:
-        """Return whether the cost is the lowest so far.  If so, make this the placement
-        to restore.
-        """
+        """Return whether the cost is the lowest so far, and if so, keep this placement."""
         if self._total >= self._best:
             return False
         self._best = self._total
@@ -187,9 +183,7 @@ class _Search:
         return NOBODY if self.before is None else self.before[vnode]
 
     def _may_own(self, slot: int, more: int) -> bool:
-        """Return whether the load limits allow ``slot`` to gain ``more`` vnodes (may be
-        negative).
-        """
+        """Return whether ``slot`` stays within its limits if its load changes by ``more``."""
         low, high = self.limits.get(slot, (0, -1))
         return low <= self._loads[slot] + more <= high
 
@@ -226,9 +220,7 @@ class _Search:
                 yield (vnode, taker), (other, giver)
 
     def _partners(self, vnode: int) -> Iterable[int]:
-        """Return candidates for an exchange: every vnode of a small ring, or a sample of a large
-        one.
-        """
+        """Return exchange candidates: all vnodes of a small ring, or a sample of a large one."""
         size = self.state.size
         if size > _PARTNERS_MAX:
             return self._some_partners(vnode)

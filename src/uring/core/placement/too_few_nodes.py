@@ -78,9 +78,7 @@ def _home_classes(slots: Sequence[int], members: Members, count: int) -> dict[in
 def _choose(
     members: Members, giver: int, preferences: Iterable[Sequence[int]], count: int
 ) -> list[int]:
-    """Take ``count`` of the giver's vnodes, trying each group of classes in ``preferences`` in
-    turn.
-    """
+    """Take ``count`` of the giver's vnodes, trying the classes in order of preference."""
     chosen: list[int] = []
     for numbers in preferences:
         lists = [members.get((number, giver), []) for number in numbers]

@@ -24,9 +24,7 @@ from uring.core.ring.plans import PLAN, moved_ranges
 
 
 def events(changes: Sequence[Change]) -> Iterator[dict[str, Any]]:
-    """Yield the events for one revision.  ``changes`` must be all of its changes to the ring's
-    keys.
-    """
+    """Yield a ring's events, given all changes to its keys at one revision."""
     kinds: dict[str, dict[str, Change]] = {}
     for change in changes:
         _, _, kind, *rest = change.name.decode().split("/", 3)

@@ -148,9 +148,7 @@ class Ring:
         return SYSTEM + "/".join(("ring", self.name, *parts)).encode()
 
     def is_unchanged(self) -> Compare:
-        """Return a comparison that holds if the definition and assignment are still as they were
-        read.
-        """
+        """Return a comparison that holds if the definition and assignment are unchanged."""
         return Compare(self.key("definition"), "mod", "=", self.revision)
 
     def is_worker(self, name: str) -> Compare:
@@ -245,9 +243,7 @@ def encode_owners(owners: Owners) -> bytes:
 
 
 def decode_owners(value: bytes) -> Owners:
-    """Decode a chunk of owners.  The output is capped, because an imported value can be
-    any size.
-    """
+    """Decode a chunk of owners, capping its size because imported values are unchecked."""
     owners = array("H")
     bytes_max = STORED_SIZE_MAX // CHUNKS_MAX * owners.itemsize
     owners.frombytes(zlib.decompressobj().decompress(value, bytes_max))

@@ -109,9 +109,7 @@ class Rings:
         await self.change(work)
 
     async def abandon(self, name: str, ring: str = DEFAULT) -> int:
-        """Complete a dead node's pending handoffs without its data, and return how many
-        there were.
-        """
+        """Complete a dead node's pending handoffs without its data, and return their number."""
         count = 0
 
         def work(found: Ring) -> Txn | None:
@@ -123,9 +121,7 @@ class Rings:
         return count
 
     async def take_over(self, ended: Set[str], name: str = DEFAULT) -> None:
-        """Remove the dead workers in ``ended``, and reassign their vnodes without transferring
-        data.
-        """
+        """Remove the dead workers in ``ended``, and reassign their vnodes without their data."""
         ring = await self.read(name)
         if not ring.nodes.keys() - ring.ended:
             return  # No live node is left to take over.

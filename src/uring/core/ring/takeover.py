@@ -31,9 +31,7 @@ class TakeOver:
     """The names of the workers that had no live process at the previous check."""
 
     def check(self) -> Deferred[None]:
-        """Reassign the vnodes of workers that were dead at both this check and the
-        previous check.
-        """
+        """Reassign the vnodes of workers that have been dead for two consecutive checks."""
         return Deferred.fromCoroutine(self._check())
 
     async def _check(self) -> None:

@@ -142,9 +142,7 @@ async def _under_way(rings: Rings, vnode: int, lease: int, began: int) -> Transf
 
 
 def _owner(ring: Ring, vnode: int, lease: int) -> str:
-    """Return the name of the vnode's owner.  Raise Conflict if the owner does not hold
-    ``lease``.
-    """
+    """Return the name of the vnode's owner.  Raise Conflict unless it holds ``lease``."""
     handoffs.check_vnode(ring, vnode)
     owner = ring.names.get(ring.owners[vnode], "")
     if owner not in ring.workers or ring.workers[owner].lease != lease:

@@ -101,9 +101,7 @@ class Hub:
     # -- interface of the API ----------------------------------------------------------------------
 
     def subscribe(self, watch: Watch, sink: Sink) -> Subscription:
-        """Start a watch.  ``sink.subscribed`` is called immediately, and its other
-        methods later.
-        """
+        """Start a watch.  Only ``sink.subscribed`` is called before this method returns."""
         subscription = Subscription(
             watch,
             sink,
@@ -153,9 +151,7 @@ class Hub:
                 self._send(subscription, [notification], self.clock.seconds())
 
     def sweep(self) -> None:
-        """Send progress notifications, and end subscriptions that timed out.  Call on
-        every tick.
-        """
+        """Send progress notifications and enforce timeouts.  Call this on every tick."""
         now = self.clock.seconds()
         if now - self._swept < SWEEP_SECONDS:
             return
@@ -301,9 +297,7 @@ class Hub:
             self._working = self.clock.callLater(0, self.guarded, self._work)
 
     def _work(self) -> None:
-        """Send one piece to each queued subscription, until this reactor iteration's budget is
-        spent.
-        """
+        """Send one piece to each queued subscription, until TURN_BYTES of work is done."""
         self._working = None
         self._work_done = 0
         self._may_send()
