@@ -1,8 +1,8 @@
-"""The keys and the rules of locks, groups, jobs, partitions and assignments, without I/O.
+"""The key layouts and rules of the recipes: locks, groups, jobs, partitions and assignments.
 
-Start with ``locks.py``.  Clients, nodes and tools share this package.  It is also part of the wheel
-uring-client, and so imports nothing of the node.
+Start with ``locks.py``.  This package does no I/O and is shared by clients, nodes and tools.  It
+also ships in the uring-client wheel, so it must not import any node code.
 
-``ephemeral_keys.py`` tells the keys of running processes from data.  A new kind of such keys is
-added there, so that export, import, copy and restore leave it out.
+``ephemeral_keys.py`` distinguishes keys that represent running processes from user data.  Register
+any new kind of such key there, so that export, import, copy and restore leave it out.
 """

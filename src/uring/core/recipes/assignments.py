@@ -1,15 +1,15 @@
-"""The keys of assignments: named items, each of which is served by the owner of its partition.
+"""The key layout of assignments: named items, each handled by the owner of its partition.
 
-For the set ``bots``, the partitions are called ``assignments:bots``, and these keys begin with
-``assignments/bots/``:
+For a set named ``bots``, the partition set is called ``assignments:bots``, and the following keys
+begin with ``assignments/bots/``:
 
-- ``items/BITS/NAME``: an item, with its data.
-- ``errors/BITS/NAME``: the last error of its work.
+- ``items/BITS/NAME``: an item and its data.
+- ``errors/BITS/NAME``: the last error raised while working on the item.
 - ``outbox/NN``: the fences that keep the changes from a database's outbox in order.
 
-BITS are the low bits of the name's hash, the lowest first.  If the number of partitions is a power
-of two, the items of one partition therefore share a prefix.  No key depends on that number, so
-items survive a resize, and can be imported into any cluster.
+BITS are the low bits of the name's hash, least significant first.  If the partition count is a
+power of two, all items of one partition therefore share a key prefix.  No key depends on the
+partition count, so items survive a resize and can be imported into any cluster.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from uring.core.recipes.stored_json import Stored
 
 PREFIX = "assignments/"
 PARTITIONS_PREFIX = "assignments:"
-"""Keeps the partitions of a set apart from those that a program creates with the same name."""
+"""The prefix of an assignment set's partition set, which avoids clashes with user-created sets."""
 BITS = 12
 COUNT_MAX = 1 << BITS
-"""The most partitions of a set.  One worker may own them all, and needs a watch for each."""
+"""The maximum partition count.  One worker may own every partition, and needs a watch for each."""
 SET_NAME_BYTES_MAX = 200
 NAME_BYTES_MAX = 1024
 
@@ -40,7 +40,7 @@ class Failure(Stored, frozen=True):
 
 
 class Keys:
-    """The keys of the set ``name``, and the name of its partitions."""
+    """The key prefixes of the assignment set ``name``, and the name of its partition set."""
 
     def __init__(self, name: str) -> None:
         self.items = f"{PREFIX}{name}/items/"
@@ -55,16 +55,16 @@ class Keys:
         return self.errors + _path(name)
 
     def name_in(self, key: str) -> str | None:
-        """Return the name in the key of an item or an error; None for any other key."""
+        """Return the item name in an ``items/`` or ``errors/`` key, or None for any other key."""
         name = key.split("/", 4)[-1].encode(errors="replace").decode()
         path = _path(name)
         return name if name and key in (self.items + path, self.errors + path) else None
 
 
 def group(number: int, count: int) -> str:
-    """Return the BITS with which all items of a partition begin.
+    """Return the prefix of BITS that all items of partition ``number`` share.
 
-    Unless ``count`` is a power of two, items of other partitions begin with them, too.
+    Unless ``count`` is a power of two, items of other partitions have this prefix too.
     """
     return _bits(number)[: math.gcd(count, COUNT_MAX).bit_length() - 1]
 
@@ -78,7 +78,7 @@ def _bits(number: int) -> str:
 
 
 def placement(partitions: Mapping[str, Any] | None, name: str) -> dict[str, Any]:
-    """Return the partition of an item, with its state and its owner.
+    """Return an item's partition, together with the partition's state and owner.
 
     ``partitions`` is a response of ``GET /partitions/NAME``, or None if no worker has started yet.
     """

@@ -1,17 +1,17 @@
-"""The names that a Celery application has in the cluster, given its ``uring_prefix``."""
+"""The names that a Celery application uses in the cluster, based on its ``uring_prefix``."""
 
 from __future__ import annotations
 
 ACTIVE_BEAT = "active-beat"
-"""The suffix of the schedule that only the active beat of ``uring.database`` runs."""
+"""The name suffix of the schedule that only the active beat process of ``uring.database`` runs."""
 DELAYED_TASKS = "delayed-tasks"
-"""The suffix of the set of timers that ``send_later`` uses."""
-# These are below schedules/, which the token of each beat can write.
+"""The name suffix of the timer set that ``send_later`` uses."""
+# These keys are below schedules/ because every beat's access token can write to that prefix.
 ELECTION = "schedules/beats/election/"
 SENT = "schedules/beats/sent/"
 UNRECORDED = "schedules/beats/unrecorded/"
 
 
 def delayed_tasks(prefix: str) -> str:
-    """Return the name of the set of timers, which cannot contain a slash."""
+    """Return the timer set's name for ``prefix``.  Set names cannot contain slashes."""
     return prefix.replace("/", ".") + DELAYED_TASKS

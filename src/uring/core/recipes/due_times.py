@@ -1,4 +1,4 @@
-"""The due times of a schedule.  All times are milliseconds since 1970."""
+"""Computes when a schedule is due.  Times are in milliseconds since the Unix epoch."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TIME_MAX = int(datetime(9999, 1, 1, tzinfo=UTC).timestamp()) * 1000
 
 @frozen
 class Timetable:
-    """A cron expression in a time zone, or the multiples of ``every`` milliseconds."""
+    """When a job recurs: a cron expression in a time zone, or every ``every`` milliseconds."""
 
     cron: str | None
     every: int | None
@@ -29,7 +29,8 @@ class Timetable:
             return (time // self.every + 1) * self.every
         if self.cron is None:
             raise InvalidValue(f"{self} has no due times")
-        from cronsim import CronSimError  # every blocking client imports this module
+        # Imported lazily, because every blocking client loads this module.
+        from cronsim import CronSimError
 
         try:
             return _cron_after(self.cron, self.zone, time // 1000) * 1000
@@ -43,14 +44,17 @@ class Timetable:
             raise InvalidValue(str(error)) from None
 
     def has_same_times(self, other: Timetable) -> bool:
-        """Return whether both have the same due times.  The zone does not affect an interval."""
+        """Return whether both have the same due times.  The time zone is irrelevant for
+        intervals.
+        """
         return self == other or (self.every is not None and self.every == other.every)
 
     def as_datetime(self, time: int) -> datetime:
-        """Return the local time with a fixed offset.
+        """Return ``time`` as a datetime in the timetable's zone, with a fixed UTC offset.
 
-        With a ZoneInfo, the two times 02:30 of a night in autumn would compare as equal.  Raises
-        InvalidValue for an unknown zone, or a time that is out of range.
+        A fixed offset is used because, with a ZoneInfo, the two occurrences of 02:30 at the end of
+        daylight saving time would compare as equal.  Raises InvalidValue if the zone is unknown or
+        the time is out of range.
         """
         if not 0 <= time <= TIME_MAX:
             raise InvalidValue(f"{time} ms is not a time in the years from 1970 to 9998")
@@ -68,7 +72,11 @@ class Timetable:
 
 
 def latest_due(after: Callable[[int], int], first: int, now: int) -> int:
-    """Return the last due time from ``first`` to ``now``, without going through years of them."""
+    """Return the last due time between ``first`` and ``now``.
+
+    The search looks back from ``now`` in a doubling window, so that it does not have to iterate
+    over years of missed due times.
+    """
     window = 1000
     while now - window > first and after(now - window) > now:
         window *= 2
@@ -84,10 +92,12 @@ def _cron_after(cron: str, zone: str, time: int) -> int:
     local = find_zone(zone)
     due = _first_match(cron, local, time)
     if any(field.startswith("*") for field in cron.split()[-5:-3]):
-        # Where midnight is skipped, cronsim takes the first time of that day for it.
+        # If a clock change skips midnight, cronsim treats the first time of that day as midnight.
+        # Skip such false matches by checking them against a fixed offset.
         while _first_match(cron, _offset(local, due), due - 1) != due:
             due = _first_match(cron, local, due)
-        # cronsim steps by whole hours, and misses times after a clock change of half an hour.
+        # cronsim advances by whole hours, so it misses matches after a half-hour clock change.
+        # Look for earlier matches with the fixed offsets from before and after the change.
         offsets = {_offset(local, time), _offset(local, due)}
         for offset in offsets if len(offsets) > 1 else ():
             match = time
@@ -100,7 +110,8 @@ def _cron_after(cron: str, zone: str, time: int) -> int:
 def _first_match(cron: str, zone: tzinfo, time: int) -> int:
     from cronsim import CronSim
 
-    # cronsim runs a job once on the days on which clocks change, but only with five fields.
+    # cronsim avoids skipped and duplicate runs around daylight saving changes only for five-field
+    # expressions.  So match the minute with five fields, and add the seconds here.
     before = datetime.fromtimestamp(time // 60 * 60 - 1, zone)
     seconds = sorted(CronSim(cron, before).seconds)
     for minute in CronSim(" ".join(cron.split()[-5:]), before):
@@ -111,11 +122,11 @@ def _first_match(cron: str, zone: tzinfo, time: int) -> int:
 
 
 def _offset(zone: tzinfo, time: float) -> timezone:
-    """Return a zone that always has the offset that ``zone`` has at ``time``, in seconds."""
+    """Return a fixed-offset zone with the UTC offset of ``zone`` at ``time`` (in seconds)."""
     return timezone(datetime.fromtimestamp(time, zone).utcoffset() or timedelta())
 
 
-@lru_cache(maxsize=1024)  # looking for a missing zone searches several directories
+@lru_cache(maxsize=1024)  # looking up a missing zone searches several directories
 def is_known_zone(name: str) -> bool:
     try:
         find_zone(name)
@@ -126,7 +137,7 @@ def is_known_zone(name: str) -> bool:
 
 def find_zone(name: str) -> tzinfo:
     """Return the time zone with this name.  Raises InvalidValue."""
-    if name == "UTC":  # which needs no database
+    if name == "UTC":  # works even without a time zone database
         return UTC
     try:
         return ZoneInfo(name)

@@ -1,8 +1,9 @@
-"""The keys of clients that stand for a running process, rather than for data.
+"""Identifies ephemeral keys: client keys that represent a running process rather than data.
 
-Such a key is true only in its own cluster, and only until it is deleted.  If it is stored again, a
-former owner returns.  Export, import, copy, restore and recovery therefore treat these keys apart,
-and all of them ask this module.  Keys are given as clients see them, without their key space.
+An ephemeral key is meaningful only in its own cluster, and only until it is deleted.  Writing it
+back later would resurrect a previous owner.  Export, import, copy, restore and recovery therefore
+handle these keys specially, and all of them use this module to recognise them.  Keys are passed in
+as clients see them, without the internal key space prefix.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _TIMER_WORKER = re.compile(timers.PREFIX.encode() + rb"([^/]+)/(worker|full)/[^/
 
 
 def is_running(key: bytes, lease: int) -> bool:
-    """Tell whether a key that is attached to ``lease``, 0 for none, stands for a process."""
+    """Return whether a key represents a running process.  ``lease`` is its lease, or 0 if none."""
     return is_lock_key(key, lease) or is_worker_key(key) or is_keeper_key(key) or is_run_key(key)
 
 
@@ -38,25 +39,26 @@ def purpose_of(key: bytes, lease: int) -> str | None:
 
 
 def is_worker_key(key: bytes) -> bool:
-    """Tell whether a key stands for a worker, or for its ownership of a partition."""
+    """Return whether a key represents a partition worker or its ownership of a partition."""
     return kind_of(key) in ("worker", "report", "owner", "stopped")
 
 
 def is_keeper_key(key: bytes) -> bool:
-    """Tell whether a key has the keeper's notes about the workers of partitions."""
+    """Return whether a key holds the keeper's own state for a partition set."""
     return kind_of(key) == "note"
 
 
 def is_run_key(key: bytes) -> bool:
-    """Tell whether a key stands for the present run of a schedule.
+    """Return whether a key represents the current run of a schedule.
 
-    The processes of schedules and timers, and the members of groups, have keys in the form of a
-    lock's.  The claim of a timer is data: without it, the timer would never run again.
+    Only this key needs its own check: schedule workers, timer workers and group members use keys in
+    the same format as locks.  A timer's claim counts as data, because without it the timer would
+    never run again.
     """
     return key.startswith(RUN.encode())
 
 
 def claims_of(key: bytes) -> bytes | None:
-    """Return the prefix of the claims that a worker of timers can have; None for other keys."""
+    """For a timer worker's key, return the prefix of its set's claims; otherwise None."""
     found = _TIMER_WORKER.fullmatch(key)
     return None if found is None or found[2] != b"worker" else key[: found.end(1)] + b"/run/"

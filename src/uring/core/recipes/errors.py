@@ -1,4 +1,4 @@
-"""The error of the recipes' rules, which programs import from :mod:`uring.client.errors`."""
+"""The error that recipes raise for bad arguments, re-exported by :mod:`uring.client.errors`."""
 
 from uring.errors import BadRequest
 

@@ -1,14 +1,16 @@
-"""The indexes of the timers that have a concurrency key, and the slots that their runs take.
+"""The indexes and slots for *keyed* timers, which are timers with a concurrency key.
 
-Such a timer is not in the index of due times, where the backlog of one key would hide all others.
-It has two entries instead, which every transaction writes and deletes together:
+Keyed timers are not in the main index of due times, where one concurrency key's backlog would hide
+all other timers.  Each has two index entries instead, which are always written and deleted in the
+same transaction:
 
-- ``keyed/due/KEY/TIME/NAME`` tells a worker which timers of a key come next.
-- ``keyed-by-time/PERIOD/KEY/TIME/NAME`` tells it which keys have timers that are due soon.  A
-  reader can skip the rest of a key's period, however many timers that has.
+- ``keyed/due/KEY/TIME/NAME`` tells a worker which timers of a concurrency key are due next.
+- ``keyed-by-time/PERIOD/KEY/TIME/NAME`` tells a worker which concurrency keys have timers that are
+  due soon.  A reader can skip the rest of one key's entries in a period, however many there are.
 
-Each run also takes the lowest free slot of its key, ``keyed/slot/KEY/NUMBER``, together with its
-claim.  A worker with ``per_key=N`` uses only the numbers below N.
+*Slots* enforce the concurrency limit.  When a worker claims a timer, it also takes the concurrency
+key's lowest free slot, ``keyed/slot/KEY/NUMBER``.  A worker with ``per_key=N`` uses only slot
+numbers below N.
 """
 
 from __future__ import annotations
@@ -25,14 +27,14 @@ TIME_DIGITS = 15
 
 
 class SlotInfo(Stored, frozen=True):
-    """The value of a slot.  The slot was created in the same revision as the timer's claim."""
+    """The value of a slot key, which is created in the same revision as the timer's claim."""
 
     timer: str
     lease: int
 
 
 class Position(NamedTuple):
-    """The place of a timer in the indexes."""
+    """A keyed timer's position in the indexes."""
 
     concurrency_key: str
     time: int
@@ -40,7 +42,7 @@ class Position(NamedTuple):
 
 
 class KeyedIndex:
-    """The keys of one set's indexes and slots."""
+    """Builds and parses the index keys and slot keys of one timer set."""
 
     def __init__(self, prefix: str) -> None:
         self.prefix = f"{prefix}keyed/"
@@ -49,15 +51,17 @@ class KeyedIndex:
         self.by_time = f"{prefix}keyed-by-time/"
 
     def due_of(self, concurrency_key: str) -> str:
-        """Return the prefix of a key's timers."""
+        """Return the prefix of a concurrency key's entries in the index by key."""
         return f"{self.due}{_escape(concurrency_key)}/"
 
     def due_before(self, concurrency_key: str, time: int) -> str:
-        """Return the end of the range that has a key's timers before ``time``."""
+        """Return the range end that selects a concurrency key's timers due before ``time``."""
         return f"{self.due_of(concurrency_key)}{time:0{TIME_DIGITS}}"
 
     def due_end(self, concurrency_key: str) -> str:
-        """Return a key after all timers of a concurrency key, and before those of the next."""
+        """Return a key that sorts after this concurrency key's entries and before the
+        next one's.
+        """
         return f"{self.due_of(concurrency_key)}:"
 
     def due_key(self, position: Position) -> str:
@@ -68,12 +72,14 @@ class KeyedIndex:
         return f"{self.by_time}{time - time % PERIOD_MS:0{TIME_DIGITS}}/"
 
     def entry_keys(self, position: Position) -> tuple[str, str]:
-        """Return the keys of a timer's entries: by key, and by time."""
+        """Return the keys of a timer's two entries: in the index by key, and the index by time."""
         key = self.due_key(position)
         return key, self.period_of(position.time) + key.removeprefix(self.due)
 
     def group_end(self, position: Position) -> str:
-        """Return a key after all entries by time that share the position's period and key."""
+        """Return a key in the index by time that skips the rest of this period and
+        concurrency key.
+        """
         return f"{self.period_of(position.time)}{_escape(position.concurrency_key)}/:"
 
     def parse_entry(self, key: str) -> Position:
@@ -91,14 +97,14 @@ class KeyedIndex:
         raise InvalidValue(f"{key!r} is not the key of a due time")
 
     def slots_of(self, concurrency_key: str) -> str:
-        """Return the prefix of a key's slots."""
+        """Return the prefix of a concurrency key's slots."""
         return f"{self.slot}{_escape(concurrency_key)}/"
 
     def slot_key(self, concurrency_key: str, number: int) -> str:
         return f"{self.slots_of(concurrency_key)}{number}"
 
     def parse_slot(self, key: str) -> tuple[str, int]:
-        """Return the concurrency key and the number of a slot.  Raises InvalidValue."""
+        """Return the concurrency key and slot number in a slot's key.  Raises InvalidValue."""
         escaped, _, number = key.removeprefix(self.slot).partition("/")
         if not (escaped and number.isdecimal() and len(number) < 10):
             raise InvalidValue(f"{key!r} is not the key of a slot")
@@ -106,5 +112,5 @@ class KeyedIndex:
 
 
 def _escape(concurrency_key: str) -> str:
-    """Keep one key's prefix from matching the timers of another key."""
+    """Escape slashes, so that one concurrency key's prefix cannot match another's entries."""
     return concurrency_key.replace("%", "%25").replace("/", "%2F")

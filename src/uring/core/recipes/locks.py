@@ -1,12 +1,15 @@
-"""The keys of a lock, and who holds it.  Semaphores, elections and groups have the same keys.
+"""The key layout of a lock, and the rule for who holds it.
 
-Each process that wants the lock NAME creates the key ``NAME/LEASE``, and attaches it to that lease.
-uring writes the lease as 16 hexadecimal digits.  etcd's clients write it as a signed number without
-leading zeros.  These keys form the queue, in the order of their creation.
+Semaphores, elections and groups use the same layout.
 
-The value of a key can begin with a limit, the number of holders that its process tolerates.
-Without one, the limit is 1.  A key holds the lock if its position in the queue is within its own
-limit and those of all older keys.  So the stricter rule always applies, and nobody overtakes.
+Each process that wants the lock NAME creates the key ``NAME/LEASE`` and attaches it to that lease.
+uring writes the lease ID as 16 hexadecimal digits, whereas etcd's clients write it as a signed
+number without leading zeros.  Ordered by creation, these keys form the lock's queue.
+
+A key's value can begin with a *limit*: the number of concurrent holders that its process accepts.
+The default is 1.  A key holds the lock if its position in the queue is within its own limit and the
+limits of all older keys.  The strictest limit therefore always applies, and no waiter can overtake
+another.
 """
 
 from __future__ import annotations
@@ -17,11 +20,14 @@ from collections.abc import Callable, Iterable
 from typing import AnyStr
 
 DIGITS = 16
-"""The length of the lease in the keys that uring creates."""
+"""The number of hexadecimal digits of the lease ID in the lock keys that uring creates."""
 SUFFIX_LENGTH = len("/") + DIGITS
 GROUPS_PREFIX = "groups/"
-"""The members of the group NAME are the queue of the lock ``groups/NAME``, which nobody waits for.
-Export, copy and restore therefore know that each of these keys stands for a process."""
+"""The key prefix of groups.  A group's members are stored as the queue of the lock ``groups/NAME``.
+
+Nobody waits for that lock.  Using the lock format lets export, copy and restore recognise that each
+key represents a process.
+"""
 NAME_RULE = "a name has printable characters, and does not end with /"
 
 _ID_END = 1 << 64
@@ -33,48 +39,51 @@ _LIMIT = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 
 
 def is_valid_name(name: str) -> bool:
-    """Tell whether ``name`` obeys :data:`NAME_RULE`.  etcd's API accepts other names, too."""
+    """Return whether ``name`` follows :data:`NAME_RULE`. etcd's API also accepts other names."""
     return bool(name) and name.isprintable() and not name.endswith("/")
 
 
 def new_lease_id(random_bytes: Callable[[int], bytes]) -> int:
-    """Return a random ID, far from those that nodes assign, and exact in JavaScript."""
+    """Return a random lease ID far from those that nodes assign, but safe as a
+    JavaScript number.
+    """
     return 1 << 52 | int.from_bytes(random_bytes(7)) >> 4
 
 
 def lock_key(name: AnyStr, lease: int) -> AnyStr:
-    """Return the key by which the holder of ``lease`` has the lock ``name``, or waits for it."""
+    """Return the key with which the owner of ``lease`` holds or waits for the lock ``name``."""
     suffix = f"/{lease % _ID_END:016x}"
     return name + (suffix if isinstance(name, str) else suffix.encode())
 
 
 def etcd_lock_key(name: bytes, lease: int) -> bytes:
-    """Return :func:`lock_key` as etcd writes it.  ``lease`` is signed, as in etcd's API."""
+    """Like :func:`lock_key`, but in etcd's format.  ``lease`` is signed, as in etcd's API."""
     return b"%b/%x" % (name, lease)
 
 
 def key_range(name: bytes) -> tuple[bytes, bytes]:
-    """Return the start and the end of a range that has all keys of the lock ``name``."""
+    """Return the start and end of a key range that contains all keys of the lock ``name``."""
     return name + b"/-", name + b"/g"
 
 
 def split_key(key: bytes) -> tuple[bytes, int] | None:
-    """Return the lock and the unsigned lease that ``key`` spells; None if it has another form."""
+    """Split ``NAME/LEASE`` into the name and the unsigned lease ID; None for other keys."""
     name, _, digits = key.rpartition(b"/")
     return (name, int(digits, 16) % _ID_END) if name and _LEASE.fullmatch(digits) else None
 
 
 def is_lock_key(key: bytes, lease: int) -> bool:
-    """Tell whether ``key`` spells ``lease``, the lease that it is attached to, or 0 for none."""
+    """Return whether ``key`` ends in the ID of the lease it is attached to (0 means none)."""
     found = split_key(key)
     return found is not None and 0 != found[1] == lease % _ID_END
 
 
 def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
-    """Tell whether ``key``, which is attached to ``lease``, holds or awaits the lock ``name``.
+    """Return whether ``key``, attached to ``lease``, holds or waits for the lock ``name``.
 
-    A key without a lease is data.  A key with 16 digits counts with any lease, because a restore
-    keeps the key of a former holder under a new lease, so that others wait until the holder stops.
+    A key without a lease is ordinary data.  A key that ends in 16 digits counts even if they do not
+    match its lease.  This is because a restore reattaches a previous holder's key to a new lease,
+    so that other processes keep waiting until that holder has stopped.
     """
     if not lease or key.rpartition(b"/")[0] != name:
         return False
@@ -82,9 +91,10 @@ def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
 
 
 def resembles_lock_key(key: bytes, has_value: bool) -> bool:
-    """Tell whether a key whose lease is not known any more was probably that of a lock.
+    """Guess whether a key belonged to a lock, for when its lease is unknown.
 
-    A key such as ``session/12`` is more likely data, unless it is empty, as etcd's locks are.
+    A key with a short suffix, such as ``session/12``, is more likely to be data, unless its value
+    is empty like that of an etcd lock.
     """
     return _has_all_digits(key) or (not has_value and split_key(key) is not None)
 
@@ -98,13 +108,13 @@ def _has_all_digits(key: bytes) -> bool:
 
 
 def with_limit(value: AnyStr, limit: float) -> AnyStr:
-    """Return ``value`` with the mark of ``limit``, which is infinite for a reader."""
+    """Prefix ``value`` with the marker for ``limit``.  A reader (shared lock) has no limit."""
     mark = "uring:shared " if limit == math.inf else f"uring:limit={limit} "
     return (mark if isinstance(value, str) else mark.encode()) + value
 
 
 def split_limit(value: bytes) -> tuple[float, bytes]:
-    """Return the limit of a key with ``value``, and the value without its mark."""
+    """Split a lock key's value into its limit and the rest; the inverse of :func:`with_limit`."""
     mark = _LIMIT.match(value)
     if mark is None:
         return 1, value
@@ -112,7 +122,7 @@ def split_limit(value: bytes) -> tuple[float, bytes]:
 
 
 def count_holders(limits: Iterable[float]) -> int:
-    """Return how many of the first keys hold the lock, from the limits of a queue in its order."""
+    """Return how many keys at the front of a queue hold the lock, given each key's limit."""
     holders = 0
     strictest = math.inf
     for limit in limits:

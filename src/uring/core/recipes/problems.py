@@ -1,6 +1,6 @@
-"""The keys in which processes publish their problems for ``uring doctor``.
+"""The keys in which client processes publish their problems for ``uring doctor``.
 
-A process has the key ``problems/LEASE`` only while some of its work makes no progress.
+A process's key, ``problems/LEASE``, exists only while some of its work is stuck.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ TEXT_LENGTH = 500
 
 
 class Report(Stored, frozen=True):
-    """One problem.  The subject and the text form a sentence."""
+    """One problem.  ``subject`` followed by ``text`` forms a sentence."""
 
     subject: str
     text: str
 
 
 class ProcessProblems(Stored, frozen=True):
-    """The value of a process's key."""
+    """The problems of one process, stored in ``problems/LEASE``."""
 
     process: str
     reports: tuple[Report, ...] = ()

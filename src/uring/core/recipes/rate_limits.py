@@ -1,10 +1,14 @@
-"""The state of a rate limit, and its rules: the generic cell rate algorithm (GCRA).
+"""The state and rules of a rate limit, based on the generic cell rate algorithm (GCRA).
 
-Times are seconds since 1970.  The stored ``busy_until`` is relative to the version of the key, so a
-write of the same value reserves one call.  While a limit is busy, such writes do not conflict with
-each other, whereas compare-and-swap would allow only one of them for each round trip.
+Times are in seconds since the Unix epoch.  A *slot* is the time at which a call is allowed to
+happen.
 
-A slot is reserved only shortly before its time, so a process that dies wastes little.
+The stored ``busy_until`` is relative to the key's version, so rewriting the same value reserves one
+more call.  While a limit is busy, such writes do not conflict with each other, whereas
+compare-and-swap would allow only one reservation per round trip.
+
+A slot can be reserved only shortly before its time (the *horizon*), so a process that dies wastes
+few slots.
 """
 
 from __future__ import annotations
@@ -17,22 +21,24 @@ from uring.core.recipes.stored_json import Stored
 
 PREFIX = "rate-limits/"
 SKEW_SECONDS_MAX = 3.0
-"""A state that was written further in the future than this comes from a wrong clock."""
+"""A state whose write time is further in the future than this was written with a wrong clock."""
 ROUNDING_SECONDS = 2e-6
 VERSION_MAX = 1 << 31
-"""Versions stop counting at twice this number, so from here on, nothing is relative to them."""
+"""The key version from which values are stored as absolute.  Versions stop counting at
+twice this."""
 HORIZON_SECONDS_MAX = 0.5
-"""How far ahead a slot can be reserved."""
+"""How far in advance a slot can be reserved."""
 POSTPONE_SECONDS = 30.0
-"""A postponed job tries again after this time, because the limit may have been raised."""
+"""How soon a postponed job should try again, in case the limit has been raised meanwhile."""
 POSTPONE_SPACING_SECONDS = 0.05
-"""The time between two such tries, which keeps a large backlog from overloading its workers."""
+"""The spacing between postponed jobs' retries, which keeps a large backlog from overloading
+workers."""
 TURN_SECONDS_MIN = 1.0
-"""The time that a postponed job may need to start and to reach its call."""
+"""The minimum length of a turn: the time a postponed job may need to start and reach its call."""
 
 
 class Call(NamedTuple):
-    """The cost of a call, and the limit as its caller has configured it."""
+    """One call's cost, and the limit's settings as configured by the caller."""
 
     cost: int
     burst: int
@@ -40,24 +46,26 @@ class Call(NamedTuple):
 
     @property
     def seconds(self) -> float:
-        """The time in which the limit recovers from this call."""
+        """The time that the limit needs to recover from this call."""
         return self.cost * self.interval
 
 
 class Postponed(Stored, frozen=True):
-    """The jobs that the limit has refused, and that will try again.
+    """A summary of the jobs that the limit has rejected and that will try again later.
 
-    Such a job would never find a free slot while other callers wait, because those reserve each
-    slot in advance.  So time is divided into turns, and every other turn is left to the jobs.
+    A postponed job would never find a free slot while other callers are waiting, because those
+    reserve every slot in advance.  Time is therefore divided into *turns*, and every second turn is
+    left to the postponed jobs.
     """
 
     until: float
     wait: float
-    """How long the jobs wait for a slot.  Only callers that wait longer give way to them."""
+    """How long the jobs are willing to wait for a slot.  Only callers that wait longer yield to
+    them."""
     turn: float
 
     def turn_end(self, time: float) -> float:
-        """Return the end of the jobs' turn, or ``time`` itself if it is not in such a turn."""
+        """Return the end of the jobs' turn that contains ``time``, or ``time`` if it is in none."""
         turn = max(self.turn, TURN_SECONDS_MIN)
         number = time // turn
         return time if number % 2 else max(time, min((number + 1) * turn, self.until))
@@ -69,17 +77,18 @@ class State(Stored, frozen=True):
     """The time at which all granted calls have been paid for: GCRA's theoretical arrival time."""
     paused_until: float = 0
     queue_end: float = 0
-    """The time at which the next job that the limit has refused should come back."""
+    """The time at which the next rejected job should be told to retry."""
     interval: float = 0
-    """The time that one call costs, and that each version of the key adds to ``busy_until``."""
+    """The seconds that one call costs.  Each increment of the key's version adds it to
+    ``busy_until``."""
     postponed: Postponed | None = None
     has_horizon: bool = False
-    """False after a write by release 0.5, whose callers reserve slots arbitrarily far ahead."""
+    """False if release 0.5 wrote the state.  Its callers reserve slots arbitrarily far ahead."""
 
     # -- the stored value ------------------------------------------------------------------------
 
     def at_version(self, version: int) -> Self:
-        """Return the state that this stored value stands for in a key with ``version``."""
+        """Convert this stored value to the actual state, given the key's ``version``."""
         return replace(self, busy_until=self.busy_until + version * self.interval)
 
     def for_version(self, version: int) -> Self:
@@ -87,7 +96,7 @@ class State(Stored, frozen=True):
         return self.at_version(-version) if version < VERSION_MAX else self.for_any_version()
 
     def for_any_version(self) -> Self:
-        """Return a value that stands for this state whatever the version of its key is."""
+        """Return a value to store that yields this state regardless of the key's version."""
         return replace(self, interval=0)
 
     def is_like(self, other: Self) -> bool:
@@ -96,7 +105,7 @@ class State(Stored, frozen=True):
         return is_close and replace(self, busy_until=other.busy_until) == other
 
     def as_of(self, now: float) -> Self:
-        """Return the state, shifted to this clock if its writer's clock was ahead."""
+        """Return the state, shifted back to ``now`` if its writer's clock was too far ahead."""
         ahead = self.written - now
         if ahead <= SKEW_SECONDS_MAX:
             return self
@@ -119,39 +128,42 @@ class State(Stored, frozen=True):
         return max(now, self.paused_until, has_room)
 
     def reserve(self, now: float, call: Call) -> tuple[Self, float]:
-        """Return the state after a call, and the time of that call."""
+        """Reserve a slot for ``call``.  Return the new state and the slot's time."""
         busy_until = max(self.busy_until, now, self.paused_until) + call.seconds
         after = replace(self, busy_until=busy_until, interval=call.interval, has_horizon=True)
         return after, self.slot(now, call)
 
     def reservable_from(self, now: float, call: Call, waiting_since: float) -> float:
-        """Return the time from which a caller may reserve the next slot.
+        """Return the earliest time at which a caller may reserve the next slot.
 
-        The horizon grows with the number of slots that the caller has waited for, so processes take
-        turns.  It ignores the cost, or cheap calls would starve expensive ones.
+        The longer a caller has waited, the further ahead it may reserve, so processes are served in
+        turn.  The call's cost is ignored, because otherwise cheap calls would starve expensive
+        ones.
         """
         if not self.has_horizon and now - waiting_since > call.interval:
-            return now  # callers without a horizon would take every slot
+            return now  # 0.5 callers have no horizon and would take every slot
         slot = self.slot(now, call._replace(cost=1))
         waited = max(0.0, slot - waiting_since)
         seniority = waited / (waited + 4 * call.interval) if waited else 0
         return slot - HORIZON_SECONDS_MAX * (1 + seniority) / 2
 
     def refund(self, now: float, call: Call, slot: float) -> Self:
-        """Return the state without a call that was reserved for ``slot``, and was not made.
+        """Return the state after cancelling an unused reservation for ``slot``.
 
-        Later calls keep their times, so only the part of the cost that outlasts them is returned.
+        Later reservations keep their times, so only the part of the cost that extends beyond them
+        is refunded.
         """
-        if self.interval not in (0, call.interval):  # the cost may have been converted
+        # The rate has changed, so at_rate() may have rescaled this call's cost.
+        if self.interval not in (0, call.interval):
             return self
         latest = max(slot, self.slot(now, call._replace(cost=0)))
         unused = slot + call.seconds - latest
         return replace(self, busy_until=self.busy_until - unused) if unused > 0 else self
 
     def at_rate(self, now: float, interval: float) -> Self:
-        """Return the state in which earlier calls cost only ``interval``, if the limit was raised.
+        """If the limit has been raised, rescale the outstanding cost to the shorter ``interval``.
 
-        Slots within the horizon may be reserved, so they stay as they are.
+        Slots within the horizon may already be reserved, so they are left unchanged.
         """
         fixed = max(now, self.paused_until) + HORIZON_SECONDS_MAX
         if interval >= self.interval or self.busy_until <= fixed:
@@ -165,18 +177,19 @@ class State(Stored, frozen=True):
     # -- postponed jobs --------------------------------------------------------------------------
 
     def postpone(self, now: float, slot: float, cost: float, wait: float) -> tuple[Self, float]:
-        """Return the state with one more refused job, and the time at which that comes back.
+        """Record one more rejected job.  Return the new state and the time at which to retry.
 
-        This reserves nothing.  It only makes refused jobs come back at the rate of the limit, or
-        sooner if that would take longer than ``POSTPONE_SECONDS``.
+        This reserves no slot.  It only spaces out the rejected jobs' retries at the limit's rate,
+        or more closely if that would take longer than ``POSTPONE_SECONDS``.
 
         :param slot: The time at which the limit has room for the job's call.
-        :param cost: The seconds that this call costs.
-        :param wait: The seconds that the job was willing to wait.
+        :param cost: The call's cost in seconds.
+        :param wait: How many seconds the job was willing to wait.
         """
         latest = max(now, self.paused_until) + POSTPONE_SECONDS
         others = self.postponed if self.postponed and self.postponed.until > now else None
-        # If no job was refused lately, those in a long queue may have been cancelled.
+        # If no job was rejected recently, the jobs in a long queue may have been cancelled, so cap
+        # the queue's length.
         queue_end = self.queue_end if others else min(self.queue_end, latest)
         time = max(queue_end, min(slot, latest))
         spacing = min(cost, max(latest - time, POSTPONE_SPACING_SECONDS))
@@ -189,7 +202,9 @@ class State(Stored, frozen=True):
         return replace(self, queue_end=time + spacing, postponed=jobs), time
 
     def gives_way_until(self, now: float, call: Call, wait: float, deadline: float) -> float | None:
-        """Return until when a caller leaves the slots to postponed jobs; None if it does not."""
+        """Return the time until which a caller must yield to postponed jobs, or None if it need
+        not.
+        """
         if self.postponed is None or wait <= self.postponed.wait:
             return None
         slot = self.slot(now, call)
@@ -198,7 +213,9 @@ class State(Stored, frozen=True):
 
 
 def portable_value(key: str, value: str | bytes, version: int) -> str | bytes:
-    """Return the value that gives ``key`` the same meaning in another cluster."""
+    """Return a value for ``key`` that does not depend on its version, for use in another
+    cluster.
+    """
     state = State.decode(value) if key.startswith(PREFIX) else None
     if state is None or not state.interval:
         return value

@@ -1,8 +1,9 @@
-"""The rules for jobs that fail, hang or kill their process, which schedules and timers share.
+"""The rules for jobs that fail, hang or kill their process, shared by schedules and timers.
 
-A *crash* is an attempt whose process has died, or has lost its lease.  All jobs of that process
-crash together, although only one of them may be the cause.  So a crash gives a run up only if the
-job was running alone, and the client separates jobs that keep crashing from the others.
+An attempt *crashes* if its process dies or loses its lease.  All jobs in that process crash
+together, although only one of them may be the cause.  A crash therefore makes uring give up on a
+run only if the job was running alone, and the client isolates jobs that keep crashing from the
+others.
 """
 
 from __future__ import annotations
@@ -12,18 +13,25 @@ from typing import Literal, TypeAlias
 from attrs import frozen
 
 RETRY_MS, RETRY_MS_MAX = 1000, 60_000
-"""The backoff after a failure, which doubles each time, and its maximum."""
+"""The initial and maximum backoff after a failed attempt.  It doubles with each failure."""
 CRASH_MS, CRASH_MS_MAX = 3000, 300_000
-"""The same after the second crash in a row.  This allows 4 crashes in 15 s, and 6 in a minute."""
+"""The initial and maximum backoff after a crash, starting with the second consecutive crash.
+
+This allows 4 crashes in 15 s, and 6 in a minute.
+"""
 SUSPECT_CRASHES = 2
-"""A client runs only one job at a time that has crashed this often in a row."""
+"""Jobs with this many consecutive crashes are suspects.  A client runs one suspect at a time."""
 ISOLATED_CRASHES = 3
-"""After this many, the last attempt that ``max_attempts`` allows gets the client to itself."""
+"""After this many consecutive crashes, the final attempt that ``max_attempts`` allows runs in
+isolation: its client runs no other job at the same time."""
 ISOLATION_MS, ISOLATION_MS_MAX = 60_000, 3_600_000
-"""How long other jobs wait for that attempt, which doubles with each crash, and the maximum."""
+"""The initial and maximum time that other jobs wait for an isolated attempt.
+
+The time doubles with each crash.
+"""
 
 INTERRUPTION = "interrupted: "
-"""The start of each error that is not the job's fault."""
+"""The prefix of every error message that is not the job's fault."""
 INTERRUPTED = f"{INTERRUPTION}its process has ended, or has lost the run"
 GIVEN_UP = "given up: its process has ended in the last attempt that max_attempts allows"
 TIMED_OUT = "TimeoutError: the job has not ended within its time limit"
@@ -38,17 +46,17 @@ def outcome_of(error: str | None, is_skipped: bool = False) -> Outcome:
 
 
 def retry_pause(failures: int) -> int:
-    """Return the milliseconds between the last of so many failures and the next attempt."""
+    """Return the backoff in milliseconds after the given number of failed attempts."""
     return _doubled(RETRY_MS, failures - 1, RETRY_MS_MAX)
 
 
 def crash_pause(crashes: int) -> int:
-    """Return the milliseconds between the last of so many crashes in a row and the next attempt."""
+    """Return the backoff in milliseconds after the given number of consecutive crashes."""
     return _doubled(CRASH_MS, crashes - SUSPECT_CRASHES, CRASH_MS_MAX)
 
 
 def isolation_time(crashes: int) -> int:
-    """Return the milliseconds for which a last attempt runs alone after so many crashes."""
+    """Return how many milliseconds a final attempt may run in isolation after ``crashes``."""
     return _doubled(ISOLATION_MS, crashes - ISOLATED_CRASHES, ISOLATION_MS_MAX)
 
 
@@ -58,16 +66,17 @@ def _doubled(first: int, times: int, maximum: int) -> int:
 
 @frozen
 class Rules:
-    """How often a run is retried.
+    """A job's retry policy.
 
-    ``attempts`` counts the current attempt, but not those that their own process has interrupted.
+    In the methods, ``attempts`` includes the current attempt, but excludes attempts that their own
+    process interrupted, for example to shut down.
     """
 
     retries: int = 0
     max_attempts: int | None = None
 
     def allows_retry(self, failures: int, attempts: int) -> bool:
-        """Return whether a run is retried after so many failures."""
+        """Return whether a run should be retried after ``failures`` failed attempts."""
         return failures <= self.retries and not self.is_last(attempts)
 
     def is_last(self, attempts: int) -> bool:
@@ -75,5 +84,7 @@ class Rules:
         return self.max_attempts is not None and attempts >= self.max_attempts
 
     def gives_up(self, attempts: int, was_alone: bool) -> bool:
-        """Return whether a crash ends the run; ``was_alone`` if its client ran no other job."""
+        """Return whether to give up the run after a crash.  ``was_alone``: no other job was
+        running.
+        """
         return self.is_last(attempts) and was_alone

@@ -1,4 +1,4 @@
-"""JSON values in keys, which a later release or another program may have written."""
+"""Lenient decoding of stored JSON, which a later release or another program may have written."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class HasValue(Protocol):
 
 
 def decode(kind: type[T], value: str | bytes) -> T | None:
-    """Ignore unknown fields, and return None for a value that is not of this ``kind``."""
+    """Decode JSON as ``kind``, ignoring unknown fields.  Return None if the value is invalid."""
     try:
         found: T = decoder(cast(Hashable, kind)).decode(value)
     except (msgspec.DecodeError, UnicodeError, RecursionError):
@@ -40,5 +40,5 @@ class Stored(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @classmethod
     def of(cls, item: HasValue | None) -> Self | None:
-        """Decode a key that may be missing."""
+        """Decode a key's value.  Return None if the key is missing or its value is invalid."""
         return None if item is None else decode(cls, item.value)

@@ -1,8 +1,9 @@
-"""How an attempt has ended, as nodes read it from the release of its claim.
+"""Infers the outcome of a timer's attempt from the transaction that releases its claim.
 
-The timer's record usually shows that.  Where :func:`apparent_ending` would be wrong, for example
-because the timer was cancelled during its run, the release also stores the true ending in the key
-``timers/SET/ending/NAME``, which the worker then deletes.
+Nodes can usually tell the outcome, or *ending*, from how the timer's record changes.  When
+:func:`apparent_ending` would be wrong, for example because the timer was cancelled during its run,
+the worker also writes the real ending to the key ``timers/SET/ending/NAME`` in that transaction,
+and deletes the key afterwards.
 """
 
 from __future__ import annotations
@@ -12,19 +13,20 @@ from typing import Literal, TypeAlias
 from uring.core.recipes.timers import Record
 
 Ending: TypeAlias = Literal["succeeded", "failed", "none"]
-"""A crash is a failure.  "none" means that the job was snoozed, interrupted or never called."""
+"""A crash counts as "failed". "none" means that the job was snoozed, interrupted or never
+called."""
 
 
 def apparent_ending(
     claimed_id: str, old: Record | None, new: Record | None, was_set_during_run: bool
 ) -> Ending:
-    """Return the ending that a release suggests by changing the record from ``old`` to ``new``."""
+    """Infer an attempt's outcome from the change of its record from ``old`` to ``new``."""
     if old is None:
         return "none"
     if new is None:
         return "succeeded"
     if old.id != claimed_id:
-        if not was_set_during_run:  # the index entry was outdated
+        if not was_set_during_run:  # the worker claimed a stale index entry
             return "none"
         return "succeeded" if new.error == old.error else "failed"
     has_moved_on = new.due > old.due and not new.attempts

@@ -1,7 +1,7 @@
-"""The history of a set of timers.  Times are in milliseconds since 1970.
+"""The history of a timer set.  Times are in milliseconds since the Unix epoch.
 
-Each name has one key with its latest events, and one in an index by the time of the latest event,
-through which a worker finds the expired ones.
+Each timer name has one key with its most recent events.  A second key, in an index ordered by the
+time of the latest event, lets workers find the histories that have expired.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from uring.core.recipes.stored_json import HasValue, Stored
 from uring.core.recipes.timers import Keys, Record
 
 EVENTS_MAX, TRACEBACKS_MAX, DATA_BYTES_MAX = 20, 3, 512
-"""The limits for one name."""
+"""Limits per timer name: the events kept, the tracebacks kept, and the size of an event's data."""
 NAMES_MAX = 250_000
-"""The number of names that have a history in one set.  The oldest histories are deleted first."""
+"""The maximum number of timer names with a history in one set.  The oldest are deleted first."""
 
 
 class SetOptions(Stored, frozen=True):
-    """The options that are stored with a set."""
+    """The options that are stored with a timer set."""
 
     keep: int = 0
-    """The time for which an event is kept; 0 for no history."""
+    """How long events are retained, in milliseconds; 0 disables the history."""
 
 
 def keep_of(item: HasValue | None) -> int:
@@ -31,7 +31,7 @@ def keep_of(item: HasValue | None) -> int:
 
 
 class Event(Stored, frozen=True):
-    """An attempt that is over, or a cancellation."""
+    """A history entry: a finished attempt or a cancellation."""
 
     outcome: Outcome
     due: int
@@ -45,7 +45,8 @@ class Event(Stored, frozen=True):
     traceback: str | None = None
     data: msgspec.Raw = msgspec.Raw(b"null")
     is_skipped: bool = False
-    """This is no value of ``outcome``, because 0.5.1 could not read the history otherwise."""
+    """Whether the run was skipped.  This is a separate field because 0.5.1 could not read a history
+    with an unknown ``outcome``."""
 
     @property
     def shown_outcome(self) -> Outcome:
@@ -60,7 +61,7 @@ class Event(Stored, frozen=True):
 
 class History(Stored, frozen=True):
     events: tuple[Event, ...] = ()
-    """The newest first."""
+    """The events, newest first."""
 
     @property
     def time(self) -> int:
@@ -73,7 +74,7 @@ class History(Stored, frozen=True):
 def add_event(
     keys: Keys, name: str, stored: HasValue | None, event: Event, keep: int
 ) -> dict[str, str | None]:
-    """Return the keys to store, and with None those to delete, given the current history key."""
+    """Return the changes that add ``event`` to the history in ``stored``; None deletes a key."""
     old = History.of(stored) or History()
     events = (event, *old.since(event.recorded - keep))[:EVENTS_MAX]
     trimmed = (replace(each, traceback=None) for each in events[TRACEBACKS_MAX:])

@@ -1,4 +1,4 @@
-"""Tells the timers that wait only for a limit from those that wait for a worker."""
+"""Distinguishes due timers that are held back by a limit from those that lack a worker."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ BACKLOGS_SHOWN = 5
 
 @frozen
 class PublishedLimits:
-    """The limits that a set's workers have published, and the slots that their runs have taken.
+    """The limits that a timer set's workers have published, and the slots in use.
 
-    A worker with a free place starts every due timer that its limits allow, so the remaining ones
-    are limited.  The slots alone would not show that: those of a busy key are free for a moment
-    after each run.
+    A worker with spare capacity starts every due timer that its limits allow, so any timers that
+    remain due must be held back by a limit.  The slots alone would not show this reliably, because
+    a busy concurrency key's slot is briefly free after each run.
     """
 
     runs_keyed: bool
@@ -29,11 +29,11 @@ class PublishedLimits:
     limits_unkeyed: bool
     limits_all_keys: bool
     running: Mapping[str, int]
-    """The number of slots that each key has taken."""
+    """The number of slots in use, by concurrency key."""
     saturated: frozenset[str]
-    """The keys that have no free slot."""
+    """The concurrency keys that have no free slot."""
     is_paused: bool = False
-    """A pause holds back all timers, like a limit of zero."""
+    """Whether the set is paused, which holds back all timers like a limit of zero."""
 
     @classmethod
     def of(
@@ -44,14 +44,16 @@ class PublishedLimits:
         slots: Iterable[str],
         is_paused: bool = False,
     ) -> Self:
-        """The arguments are the keys below ``keys.worker``, ``keys.full`` and the slots' prefix."""
+        """Build the limits from the keys below ``keys.worker``, ``keys.full`` and the
+        slot prefix.
+        """
         busy = {keys.worker + key.removeprefix(keys.full) for key in full}
         free = [info for key, info in workers.items() if info and key not in busy]
         limits = [info.per_key for info in workers.values() if info and info.runs_keyed]
         per_key = max(filter(None, limits)) if limits and all(limits) else None
         taken = []
         for key in slots:
-            with suppress(InvalidValue):  # somebody has stored something else
+            with suppress(InvalidValue):  # skip keys that hold unrelated data
                 taken.append(keys.keyed.parse_slot(key))
         usable = Counter(key for key, number in taken if per_key and number < per_key)
         has_rate_limit = any(info.has_rate_limit for info in free)
@@ -66,13 +68,15 @@ class PublishedLimits:
         )
 
     def hold_back(self, concurrency_key: str | None) -> bool:
-        """Return whether a due timer with this key waits only for a limit, or for a pause."""
+        """Return whether a due timer with this concurrency key waits only for a limit or
+        a pause.
+        """
         if concurrency_key is None:
             return self.limits_unkeyed
         return self.limits_all_keys or concurrency_key in self.saturated
 
     def largest(self, backlogs: Mapping[str, int]) -> list[dict[str, Any]]:
-        """Describe the keys that have the most due timers, given their numbers."""
+        """Describe the concurrency keys with the largest backlogs, given each one's due count."""
         keys = sorted(filter(backlogs.get, backlogs), key=lambda key: (-backlogs[key], key))
         return [
             {

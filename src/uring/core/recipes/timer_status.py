@@ -1,4 +1,4 @@
-"""The status of a timer, which REST and the command line show."""
+"""Computes the timer status that the REST API and the command line show."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ def is_late(start: int, now: int) -> bool:
 
 @frozen
 class NextAttempt:
-    """What decides the status of a timer that is neither running nor given up."""
+    """The facts that determine the status of a timer that is neither running nor given up."""
 
     start: int
     concurrency_key: str | None = None
     is_retry: bool = False
     is_snoozed: bool = False
     is_interrupted: bool = False
-    """Whether the last attempt's worker has died, and no other has taken the timer over."""
+    """Whether the last attempt's worker died and no other worker has taken over the timer yet."""
 
     def status(self, limits: PublishedLimits, now: int) -> str:
         if self.start <= now:

@@ -1,10 +1,11 @@
-"""The keys of timers, their values, and the rules by which these change.
+"""The keys and stored state of timers, and the rules for changing that state.
 
-Each timer has a :class:`Record`.  Unless it is given up, it also has either an entry in an index
-of due times or a :class:`ClaimInfo`, and every transaction preserves this.  A claim has no lease,
-so that a worker's death cannot lose a timer.  Times are in milliseconds since 1970.
+Each timer has a :class:`Record`.  Unless the timer has been given up, it also has either an entry
+in the index of due times (while it waits) or a :class:`ClaimInfo` (while it runs).  Every
+transaction preserves this invariant.  A claim is not attached to a lease, so a timer is not lost
+when its worker dies.  Times are in milliseconds since the Unix epoch.
 
-The timers that have a concurrency key are in the indexes of ``keyed_timers.py``.
+Timers with a concurrency key use the indexes in ``keyed_timers.py`` instead.
 """
 
 from __future__ import annotations
@@ -37,93 +38,101 @@ class Entry(Stored, frozen=True):
     id: str
     crashes: int = 0
     zone: str | None = None
-    """None for UTC.  Workers that do not know the zone leave the timer to the others."""
+    """The timer's time zone; None for UTC.  A worker that does not know the zone skips
+    the timer."""
 
 
 class Failure(Stored, frozen=True):
-    """The value of a key in the index of the timers whose last attempt has failed or crashed."""
+    """An entry in the index of timers whose last attempt failed or crashed."""
 
     error: str
     crashes: int = 0
     failed: bool = False
     moved_on: bool = False
-    """Whether a recurring timer has left the failed run for its next one; not stored before 0.6."""
+    """Whether a recurring timer has given up the failed run and advanced.  Not stored
+    before 0.6."""
 
 
 class ClaimInfo(Stored, frozen=True):
-    """An attempt that a worker has begun."""
+    """A claim: the record that a worker has started an attempt of a timer."""
 
     id: str
-    """The ID of the timer, which may have been set again since."""
+    """The timer's ID when it was claimed.  The timer may have been replaced since."""
     lease: int
     process: str
     started: int
     number: int = 0
-    """Tells the claims of one worker apart."""
+    """A number that distinguishes the claims of one worker."""
     is_alone: bool = False
-    """Whether the client runs no other job; only stored if a crash can end the run."""
+    """Whether the client is running no other job.  Stored only if a crash could give up the run."""
     merges: bool = False
-    """Whether the worker preserves changes to the record during the run; 0.4 overwrites them."""
+    """Whether the worker preserves changes made to the record during the run; 0.4 workers
+    do not."""
     concurrency_key: str | None = None
     slot: int = 0
-    """The slot that the run has taken, if it has a key.  The record's key may have changed."""
+    """The run's slot number under ``concurrency_key``.  The record's key may have changed since."""
 
 
 class WorkerInfo(Stored, frozen=True):
-    """The value of a worker's key."""
+    """The registration of a timer worker, stored in its worker key."""
 
     process: str
     clock_ahead: int = 0
-    """The seconds by which its clock is ahead of the cluster's, if that is too much."""
+    """How many seconds the worker's clock is ahead of the cluster's; 0 if within tolerance."""
     per_key: int | None = None
     has_rate_limit: bool = False
     runs_keyed: bool = False
-    """Whether it runs timers that have a concurrency key; workers before 0.6 do not."""
+    """Whether the worker runs timers that have a concurrency key; workers before 0.6 do not."""
     obeys_pause: bool = False
 
 
 class Pause(Stored, frozen=True):
-    """The value of the key that exists while a set is paused."""
+    """Who paused a timer set, and when.  The key exists only while the set is paused."""
 
     since: int
     by: str
 
 
 class Record(Stored, frozen=True):
-    """A timer."""
+    """The stored state of one timer."""
 
     id: str
-    """Changes when the timer is replaced, but not when it is set again with the same timetable."""
+    """An ID that changes when the timer is replaced, but not when set again with the same
+    timetable."""
     due: int
     start: int
-    """The time of the next attempt."""
+    """The earliest time at which the next attempt may start."""
     timetable: Timetable
-    """A timer for one time has only the zone."""
+    """When the timer recurs.  For a one-time timer, only the time zone is set."""
     missed: Literal["all", "last"] = "last"
     data: msgspec.Raw = msgspec.Raw(b"null")
     attempts: int = 0
-    """The number of attempts for ``due`` that are over."""
+    """The number of finished attempts of the run for ``due``."""
     failures: int = 0
-    """The number of those that have failed."""
+    """The number of failed attempts of the run for ``due``."""
     crashes: int = 0
-    """The number of crashes in a row, also for earlier due times."""
+    """The number of consecutive crashes, including those of earlier runs."""
     error: str | None = None
     """The error of the last attempt."""
     failed: bool = False
-    """Whether a timer for one time is given up."""
+    """Whether this one-time timer has been given up."""
     uncounted: int = 0
     """The number of attempts for ``due`` that do not count towards ``max_attempts``."""
     is_padded: bool = False
-    """Whether ``attempts`` is 1 instead of 0, so that workers of 0.4 do not move ``due`` on."""
+    """Whether ``attempts`` is stored as 1 although it is really 0.
+
+    With 0 attempts, a 0.4 worker would advance ``due`` and skip this run.
+    """
     failed_due: int | None = None
-    """The due time of a recurring timer's last run, if that was given up."""
+    """The due time of a recurring timer's last run, if that run was given up."""
     traceback: str | None = None
-    """The end of the traceback that belongs to ``error``."""
+    """The last part of the traceback for ``error``."""
     snoozes: int = 0
-    """How often the job has snoozed its run for ``due``."""
+    """How many times the job has snoozed the run for ``due``."""
     concurrency_key: str | None = None
     trace: Any = None
-    """The trace context of the call that has set the timer.  No value makes the timer unusable."""
+    """The trace context of the call that set the timer.  Typed Any so a bad value can't
+    break it."""
 
     @property
     def is_recurring(self) -> bool:
@@ -147,20 +156,20 @@ class Record(Stored, frozen=True):
         return f"{self.id}-{self.due}"
 
     def decode_data(self) -> Any:
-        """Raises InvalidValue."""
+        """Return the timer's decoded data.  Raises InvalidValue if it cannot be decoded."""
         try:
             return msgspec.json.decode(self.data)
         except (msgspec.DecodeError, RecursionError) as error:
             raise InvalidValue(f"the data of the timer cannot be read: {error}") from None
 
     def continues(self, old: Record | None) -> bool:
-        """Return whether setting this timer keeps the state of ``old``."""
+        """Return whether setting this timer should keep the run state of the existing ``old``."""
         if old is None or old.failed or not self.is_recurring:
             return False
         return self.timetable.has_same_times(old.timetable)
 
     def with_options_of(self, other: Record) -> Self:
-        """Return this state, with the options and the data of ``other``."""
+        """Return a copy of this record with the options and data of ``other``."""
         return replace(
             self,
             timetable=other.timetable,
@@ -171,32 +180,34 @@ class Record(Stored, frozen=True):
         )
 
     def begin(self, now: int) -> Self:
-        """Count an attempt that starts ``now``.  Raises InvalidValue for an unusable timetable."""
+        """Start an attempt at ``now``.  Raises InvalidValue if the timetable is unusable."""
         due = self.due
         if self.is_recurring:
-            self.timetable.after(due)  # raise now, and not after the job has run
+            self.timetable.after(due)  # fail now rather than after the job has run
             if self.missed == "last" and not self.attempts:
                 due = latest_due(self.timetable.after, due, now)
         return replace(self, due=due, attempts=self.past_attempts + 1, is_padded=False)
 
     def interrupt(self, until: int = 0) -> Self:
-        """Record that the worker has given the attempt back, for example at its shutdown."""
+        """Record that the worker handed the attempt back, for example because it is
+        shutting down.
+        """
         return replace(self, start=max(self.start, until), uncounted=self.uncounted + 1)
 
     def postpone(self, until: int) -> Self:
-        """Take the attempt back, and start it again later."""
+        """Reschedule the current attempt for ``until``, without counting it as an attempt."""
         return replace(self, start=until)._with_attempts(self.attempts - 1)
 
     def snooze(self, until: int) -> Self:
-        """Postpone the attempt at the job's request.  The timer then does not count as failed."""
+        """Postpone the attempt at the job's request, and clear any previous error."""
         snoozed = replace(self, crashes=0, error=None, traceback=None, snoozes=self.snoozes + 1)
         return snoozed.postpone(until)
 
     def retry(self, now: int) -> Self:
-        """Make the failed run due ``now``; return this record itself if there is none."""
+        """Make the failed run due at ``now``.  Return ``self`` if there is nothing to retry."""
         if self.failed:
             again = replace(self, failed=False, uncounted=self.attempts)
-        elif self.error is not None and self.attempts:  # it waits for its next retry
+        elif self.error is not None and self.attempts:  # the run is already waiting for a retry
             return replace(self, start=now) if self.start > now else self
         elif self.failed_due is not None:
             earlier = replace(self, due=self.failed_due, failed_due=None, uncounted=0, snoozes=0)
@@ -206,12 +217,13 @@ class Record(Stored, frozen=True):
         return replace(again, start=now, failures=0, crashes=0, error=None, traceback=None)
 
     def trigger(self, now: int) -> Self:
-        """Start the next attempt ``now``.  Between its runs, a recurring timer gets another one."""
+        """Make the next attempt start at ``now``.  An idle recurring timer gets an extra run."""
         if self.failed:
             return self.retry(now)
         if self.start <= now:
             return self
-        # By a clock that is behind, an additional run would bring back a finished due time.
+        # Add an extra run only if ``due`` would still be the next due time after it.  If this clock
+        # is behind, the timer would otherwise go back to a due time that has already run.
         if self.is_recurring and not self.attempts and self.timetable.after(now - 1) == self.due:
             return replace(self, due=now, start=now)
         return replace(self, start=now)
@@ -220,7 +232,9 @@ class Record(Stored, frozen=True):
         return replace(self, attempts=max(1, attempts), is_padded=not attempts)
 
     def end(self, now: int, error: str | None, retry_in: int | None, exits: bool) -> Self | None:
-        """Record the end of the attempt; return None if nothing is left of the timer."""
+        """Record the end of the attempt.  Return None if the timer is done and should be
+        deleted.
+        """
         if error is None and not self.is_recurring:
             return None
         crashes = self.crashes + 1 if exits else 0
@@ -230,7 +244,7 @@ class Record(Stored, frozen=True):
         return replace(ended, start=now + max(retry_in, crash_pause(crashes)))
 
     def crash(self, now: int, rules: Rules, was_alone: bool) -> Self:
-        """Record that the process of the attempt has died, or has lost its lease."""
+        """Record that the process running the attempt has died or lost its lease."""
         crashed = replace(self, crashes=self.crashes + 1, error=INTERRUPTED, traceback=None)
         if rules.gives_up(self.counted_attempts, was_alone):
             return replace(crashed, error=GIVEN_UP)._leave_due(now)
@@ -240,7 +254,8 @@ class Record(Stored, frozen=True):
         if not self.is_recurring:
             return replace(self, failed=True)
         due = self.timetable.after(self.due)
-        # A timer that is catching up queues behind those that are due already.
+        # Never start before ``now``, so that a timer that is catching up on missed runs queues
+        # behind the timers that are already due.
         start = self._after_pause(max(due, now), now)
         failed_due = None if self.error is None else self.due
         fresh = replace(self, attempts=0, failures=0, uncounted=0, snoozes=0)
@@ -252,7 +267,7 @@ class Record(Stored, frozen=True):
 
 
 class Keys:
-    """The keys of one set of timers, which docs/reference/schedules.md describes."""
+    """The keys of one timer set, which docs/reference/schedules.md describes."""
 
     def __init__(self, name: str) -> None:
         self.prefix = f"{PREFIX}{name}/"
@@ -277,14 +292,14 @@ class Keys:
         return lock_key(self.full.removesuffix("/"), lease)
 
     def due_before(self, time: int) -> str:
-        """Return the end of the range of the index that has the times before ``time``."""
+        """Return the range end that selects the index entries due before ``time``."""
         return f"{self.due}{time:0{TIME_DIGITS}}"
 
     def due_key(self, name: str, time: int) -> str:
         return f"{self.due_before(time)}/{name}"
 
     def entry_keys(self, name: str, time: int, concurrency_key: str | None) -> tuple[str, ...]:
-        """Return the keys that a waiting timer has in the indexes."""
+        """Return the index keys of a waiting timer."""
         if concurrency_key is None:
             return (self.due_key(name, time),)
         return self.keyed.entry_keys(Position(concurrency_key, time, name))
@@ -295,7 +310,7 @@ class Keys:
         return dict.fromkeys(keys, record.entry.encode())
 
     def slot_key(self, claim: ClaimInfo) -> str | None:
-        """Return the slot that a claim has taken, or None for a timer without a concurrency key."""
+        """Return the key of a claim's slot, or None if the timer has no concurrency key."""
         key = claim.concurrency_key
         return None if key is None else self.keyed.slot_key(key, claim.slot)
 
@@ -303,7 +318,7 @@ class Keys:
         return f"{self.expiry}{time:0{TIME_DIGITS}}/{name}"
 
     def parse_due(self, key: str, index: str | None = None) -> tuple[int, str]:
-        """Return the time and the name in a key of ``due`` or ``index``.  Raises InvalidValue."""
+        """Return the time and timer name in a key of ``due`` or ``index``.  Raises InvalidValue."""
         time, _, name = key.removeprefix(index or self.due).partition("/")
         if len(time) != TIME_DIGITS or not time.isdecimal():
             raise InvalidValue(f"{key!r} is not the key of a due time")
@@ -312,9 +327,9 @@ class Keys:
     def changes(
         self, name: str, old: Record | None, new: Record | None, is_running: bool = False
     ) -> dict[str, str | None]:
-        """Return the keys to store, and with None those to delete, to replace a timer.
+        """Return the changes that replace the record ``old`` with ``new``; None deletes a key.
 
-        A timer that ``is_running`` enters the index when its claim is deleted.
+        A running timer gets no index entry here.  It is indexed when its claim is released.
         """
         changes = {self.timer + name: None if new is None else new.encode()}
         if old is not None and not (old.failed or is_running):
@@ -330,11 +345,14 @@ class Keys:
         return changes
 
     def overwrite(self, name: str, new: Record | None) -> dict[str, str | None]:
-        """Return the changes that replace a timer in any state.  Workers correct the index."""
+        """Return the changes that replace a timer without knowing its previous record.
+
+        This can leave a stale index entry behind, which workers clean up.
+        """
         return self.changes(name, None, new) | {self.failed + name: None}
 
     def release(self, name: str, old: Record | None, new: Record | None) -> dict[str, str | None]:
-        """Return the changes that replace a timer when its claim is deleted."""
+        """Return the changes that update and reindex a timer when its claim is released."""
         changes = self.changes(name, old, new, is_running=True)
         if new is not None and not new.failed:
             changes |= self.entries(name, new)

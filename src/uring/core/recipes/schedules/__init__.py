@@ -1,4 +1,4 @@
-"""The keys of schedules, their values, and the rules by which these change.
+"""The keys and stored state of schedules, and the rules for changing that state.
 
 Start with ``state.py``.  :mod:`uring.client.jobs` runs the jobs.
 """

@@ -1,4 +1,4 @@
-"""The history of a schedule: its latest attempts, in a fixed number of keys that are reused."""
+"""A schedule's history: its most recent attempts, stored in a ring buffer of keys."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HISTORY_LENGTH = 20
 
 
 def history_key(name: str, count: int) -> str:
-    """Return the key of an attempt, which a later one overwrites."""
+    """Return the history key for attempt number ``count``.  A later attempt will reuse the key."""
     return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
 
 
@@ -21,16 +21,17 @@ def history_keys(name: str) -> list[str]:
 
 
 def all_keys(name: str) -> list[str]:
-    """Return the keys that a schedule can have between its runs, starting with its state."""
+    """Return all keys that a schedule can have between runs, starting with its state key."""
     return [STATE + name, CRASHES + name, *history_keys(name)]
 
 
 def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[PastAttempt]:
-    """Return the attempts that are over, the newest first, given the values of ``history_keys``."""
+    """Return the finished attempts, newest first, given the values of ``history_keys``."""
     values = (history[(state.count - back) % HISTORY_LENGTH] for back in range(HISTORY_LENGTH))
     attempts = [attempt for each in values if each and (attempt := decode(PastAttempt, each))]
     current = state.current
     if current is None or len(attempts) < HISTORY_LENGTH:
         return attempts
     is_over = (attempts[0].due, attempts[0].attempt) == (current.due, current.attempt)
-    return attempts if is_over else attempts[1:]  # the key of a running attempt has the oldest one
+    # While an attempt is running, its slot in the ring buffer still holds the oldest attempt.
+    return attempts if is_over else attempts[1:]

@@ -1,13 +1,13 @@
-"""The names of the keys of schedules, which docs/reference/schedules.md describes."""
+"""The key prefixes of schedules, which docs/reference/schedules.md describes."""
 
 from __future__ import annotations
 
 LIVE = "schedules/live/"
-"""The keys that all processes watch."""
+"""The prefix that every process that runs schedules watches."""
 STATE = f"{LIVE}state/"
 RUN = f"{LIVE}run/"
 WORKER = f"{LIVE}worker/"
 CRASHES = f"{LIVE}crashes/"
 HISTORY = "schedules/history/"
 REMOVED = "schedules/removed/"
-"""The states of external schedules that no process offers any more; they expire."""
+"""The prefix for the states of external schedules that no process runs any more.  They expire."""

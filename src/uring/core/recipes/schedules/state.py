@@ -1,4 +1,9 @@
-"""The stored values of a schedule, and their transitions.  Times are in milliseconds."""
+"""The stored state of a schedule, and its transitions.  Times are in milliseconds.
+
+A *run* is one scheduled occurrence of the job, identified by its due time.  An *attempt* is one try
+at executing a run.  A schedule is *external* if another scheduler, such as Celery beat, computes
+its due times.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +20,18 @@ from uring.core.recipes.schedules.keys import HISTORY, STATE
 from uring.core.recipes.stored_json import HasValue, decode
 
 FORMER_MAX = 20
-"""The number of replaced timetables whose due times can wait to be run."""
+"""The maximum number of replaced timetables that are kept because they still have runs due."""
 EXTERNAL_RETRY_MS_MAX = 4000
-"""The longest pause after a failed run of an external schedule, which only sends a message."""
+"""The maximum retry backoff for an external schedule, whose job only sends a message."""
 LATE_MS = 60_000
-"""With ``missed="none"``, a run does not start later than this."""
+"""With ``missed="none"``, a run that is later than this is skipped."""
 
 Missed = Literal["all", "last", "none"]
 
 
 @frozen
 class Attempt:
-    """One start of a run.  ``error`` is None unless it has failed, or was interrupted."""
+    """One try at executing a run.  ``error`` is None unless it failed or was interrupted."""
 
     due: int
     attempt: int
@@ -38,7 +43,7 @@ class Attempt:
 
 @frozen
 class PastAttempt(Attempt):
-    """An attempt in the history.  The state, which all processes watch, has no tracebacks."""
+    """An attempt in the history.  Tracebacks are kept out of the state, which everyone watches."""
 
     traceback: str | None = None
     is_skipped: bool = False
@@ -50,48 +55,51 @@ class State:
     next: int
     """The earliest due time that has not been run or skipped."""
     begun: int = 0
-    """The latest due time that has; no timetable returns to it."""
+    """The latest due time that has been run or skipped.  Changing the timetable never goes back
+    past it."""
     former: tuple[tuple[Timetable, int], ...] = ()
-    """Replaced timetables that still have due times, each with the time of its end."""
+    """Replaced timetables that still have runs due, each with the time when it was replaced."""
     paused: bool = False
     requested: int | None = None
-    """The time at which somebody has asked for an additional run."""
+    """The time when an extra run was triggered manually; None if no such run is waiting."""
     current: Attempt | None = None
-    """The latest attempt of a run that is not over: it runs, was interrupted, or is retried."""
+    """The latest attempt of the unfinished run: running, interrupted, or waiting for a retry."""
     is_early: bool = False
-    """Whether that attempt was claimed before its due time, which is then its start."""
+    """Whether ``current`` was claimed ahead of its due time.  Its start time is then the
+    due time."""
     failures: int = 0
-    """The number of failed attempts of that run."""
+    """The number of failed attempts of the current run."""
     last: Attempt | None = None
     """The latest attempt that has returned or raised."""
     count: int = 0
-    """The number of attempts that were started; it selects the key in the history."""
+    """The total number of attempts started, which also selects the next history key."""
     external: bool = False
-    """Whether another scheduler, such as Celery's, sets ``next``.  ``cron`` is then any text."""
+    """Whether another scheduler, such as Celery's, sets ``next``.  ``cron`` is then
+    free-form text."""
     uncounted: int = 0
     """The number of attempts of the current run that do not count towards ``max_attempts``."""
     retry_at: int | None = None
-    """The time at which the failed attempt is retried; None for the default backoff."""
+    """When to retry the failed attempt; None to use the default backoff."""
     is_snoozed: bool = False
-    """Whether the current attempt starts again, at the time that :class:`Crashes` has."""
+    """Whether the current attempt is postponed, to start again at ``Crashes.not_before``."""
     snoozes: int = 0
-    """How often the job has snoozed the current run."""
+    """How many times the job has snoozed the current run."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
-        """Ignores the fields of later releases.  Raises InvalidValue."""
+        """Decode a state, ignoring fields added by later releases.  Raises InvalidValue."""
         if (state := decode(cls, value)) is None:
             raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}")
         return state
 
     @classmethod
     def of(cls, item: HasValue | None) -> Self | None:
-        """Return None for a missing key or a foreign value."""
+        """Decode a key's value.  Return None if the key is missing or does not hold a state."""
         return None if item is None else decode(cls, item.value)
 
     @property
     def pending(self) -> int | None:
-        """The time from which the next attempt can start; None while the schedule is paused."""
+        """The earliest time at which the next attempt can start; None while paused."""
         if self.paused and self.requested is None:
             return None
         if self.current is None:
@@ -111,26 +119,27 @@ class State:
         return evolve(self, paused=True)
 
     def resume(self, now: int) -> Self:
-        """Continue with the first due time after ``now``."""
+        """Unpause the schedule, skipping the due times up to ``now``."""
         skips = self.paused and not self.external
         return evolve(self.skip_until(now) if skips else self, paused=False)
 
     def trigger(self, now: int) -> Self:
-        """Ask for an additional run, unless one is waiting already."""
+        """Request an extra run, unless one has already been requested."""
         return evolve(self, requested=self.requested or now)
 
     def with_timetable(self, timetable: Timetable, now: int) -> Self:
-        """Use another timetable for the times after ``now``."""
-        if self.external:  # whose timetable cannot be evaluated
+        """Switch to ``timetable`` after ``now``, keeping the earlier runs that are still due."""
+        if self.external:  # an external timetable cannot be evaluated here
             return evolve(self, timetable=timetable, next=timetable.after(now), external=False)
-        now = max(now, self.begun, *(end for _, end in self.former))  # clocks differ
+        # Never go back in time, even if this process's clock is behind.
+        now = max(now, self.begun, *(end for _, end in self.former))
         if self.next > now:
             return evolve(self, timetable=timetable, next=timetable.after(now), former=())
         former = (*self.former, (self.timetable, now))[-FORMER_MAX:]
         return evolve(self, timetable=timetable, former=former)
 
     def skip_until(self, time: int) -> Self:
-        """Leave the due times up to ``time`` behind."""
+        """Advance the schedule past all due times up to and including ``time``."""
         if time < self.next:
             return self
         following = self._after(time)
@@ -138,9 +147,10 @@ class State:
         return evolve(self, next=following, begun=time, former=former)
 
     def begin(self, now: int, process: str, missed: Missed, offered_since: int) -> Self:
-        """Start the pending attempt.  If its time is skipped, the result has no ``current``.
+        """Start the pending attempt.  If ``missed`` skips the run, the result has no ``current``.
 
-        ``offered_since`` is the time since which one of the present processes runs the schedule.
+        ``offered_since`` is the earliest time at which any of the currently running processes
+        started to offer this schedule.
         """
         if self.current is not None and self.is_snoozed:
             resumed = evolve(self.current, process=process, started=now)
@@ -164,7 +174,7 @@ class State:
         return evolve(state, current=current, is_early=False, count=self.count + 1)
 
     def begin_early(self, process: str) -> Self:
-        """Claim the next due time before it has come."""
+        """Claim the next run ahead of its due time."""
         return evolve(self.begin(self.next, process, "all", 0), is_early=True)
 
     def take_back(self) -> Self:
@@ -173,25 +183,27 @@ class State:
         return evolve(self, current=None, next=self.current.due, count=self.count - 1)
 
     def end(self, ended: Attempt, is_retried: bool, retry_at: int | None = None) -> Self:
-        """Record that the current attempt has returned, has raised, or is given up."""
+        """Record that the current attempt has returned, has raised, or has been given up."""
         state = evolve(self, is_early=False, is_snoozed=False, last=ended, retry_at=retry_at)
         if is_retried:
             return evolve(state, current=ended, failures=self.failures + 1)
         return evolve(state, current=None, failures=0, uncounted=0, snoozes=0)
 
     def interrupt(self) -> Self:
-        """Record that the process has given the attempt back, for example at its shutdown."""
+        """Record that the process handed the attempt back, for example because it is
+        shutting down.
+        """
         return evolve(self, is_early=False, uncounted=self.uncounted + 1)
 
     def snooze(self) -> Self:
         return evolve(self.postpone(), snoozes=self.snoozes + 1)
 
     def postpone(self) -> Self:
-        """Processes of 0.4 take this for an interruption, and so retry the run too."""
+        """Restart the attempt later. 0.4 processes see this as an interruption, and also retry."""
         return evolve(self, is_early=False, is_snoozed=True)
 
     def _unused(self, time: int) -> int:
-        """Return the due time of a triggered run, which must not be that of another run."""
+        """Return a due time for a triggered run, at or after ``time``, that no other run uses."""
         last = self.last and self.last.due
         while time == last or self._after(time - 1) == time:
             time += 1
@@ -206,25 +218,26 @@ class State:
 
 
 class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The crashes of a schedule.
+    """A schedule's crash counter and backoff.
 
-    It has a key of its own, because processes of 0.3 erase the fields of the state that they do not
-    know.  The key exists from a crash until an attempt has returned or raised.
+    This is stored in a separate key, because 0.3 processes erase unknown fields when they rewrite
+    the state.  The key exists from the first crash until an attempt returns or raises.
     """
 
     count: int
-    """The count of the state.  With another one, a process of 0.3 has run the schedule since."""
+    """``State.count`` when this was written.  If they differ, a 0.3 process has run the
+    job since."""
     crashes: int = 0
-    """The number of crashes in a row."""
+    """The number of consecutive crashes."""
     not_before: int = 0
     is_over: bool = False
-    """Whether the end of the latest attempt is recorded."""
+    """Whether the end of the latest attempt has already been recorded."""
     is_alone: bool = False
-    """Whether its client runs no other job; only stored if a crash can end the run."""
+    """Whether the client is running no other job.  Stored only if a crash could give up the run."""
 
     @classmethod
     def of(cls, state: State, value: str | bytes | None) -> Self:
-        """Return what applies to ``state``, given the value of the key."""
+        """Decode the key's ``value``, or return an empty record if it is missing or stale."""
         found = decode(cls, value or "")
         return found if found is not None and found.count == state.count else cls(state.count)
 
@@ -235,28 +248,28 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Offer(msgspec.Struct, array_like=True, gc=False):
-    """A process runs a schedule ``since`` some time, with the timetable that has this digest."""
+    """A process's offer to run a schedule: its timetable's digest, and when the offer began."""
 
     digest: str
     since: int
 
 
 class WorkerInfo(msgspec.Struct, omit_defaults=True):
-    """A process, and its offers by the name of the schedule."""
+    """A process that runs schedules, with its offers by schedule name."""
 
     process: str
     schedules: dict[str, Offer]
     clock_ahead: int = 0
-    """The seconds by which its clock is ahead of the cluster's, if that is too much."""
+    """How many seconds the process's clock is ahead of the cluster's; 0 if within tolerance."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
-        """Return a worker without schedules for a foreign value."""
+        """Decode a worker's value.  An invalid value yields a worker without schedules."""
         return decode(cls, value) or cls("", {})
 
 
 def run_id(name: str, due: int) -> str:
-    """Return what identifies a run among those of all schedules and timers."""
+    """Return an ID for a run that is unique across all schedules and timers."""
     return f"{blake2b(name.encode(), digest_size=16).hexdigest()}-{due}"
 
 
@@ -265,9 +278,10 @@ def encode(value: State | Attempt | Crashes | WorkerInfo) -> str:
 
 
 def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
-    """Return how far a schedule has come by a key of its state or history; None for other keys.
+    """Return a sortable measure of progress for a state or history key; None for other keys.
 
-    A value must not replace one with a greater result, or runs that are over would be repeated.
+    A value must never overwrite one with greater progress, or finished runs would be executed
+    again.
     """
     if key.startswith(HISTORY) and (attempt := decode(Attempt, value)):
         return (attempt.started,)

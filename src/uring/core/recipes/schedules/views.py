@@ -1,4 +1,4 @@
-"""Schedules as the API shows them.  Times are in seconds."""
+"""Renders schedules as JSON for the API.  Times in the output are in seconds."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
 from uring.core.recipes.schedules.state import Attempt, Crashes, State, WorkerInfo
 
 OVERDUE_SECONDS = 10
-"""The time after which a run that has not started is overdue."""
+"""How late a run must be, without having started, to be reported as overdue."""
 
 
 def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, Any]]:
-    """Return all schedules, from the live keys with their values; ``now`` is the wall clock."""
+    """Return all schedules, given the keys and values below ``LIVE`` and the wall-clock time."""
     states: dict[str, State] = {}
     crashes: dict[str, bytes] = {}
     running = set[str]()
     processes = defaultdict[str, list[WorkerInfo]](list)
     for name, value in live:
-        with suppress(ValueError):  # somebody has stored something else
+        with suppress(ValueError):  # skip keys that hold unrelated data
             key = name.decode()
             if key.startswith(STATE):
                 states[key.removeprefix(STATE)] = State.decode(value)
@@ -42,7 +42,7 @@ def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, 
 
 
 def view_history(state: State, history: Sequence[bytes | None]) -> list[dict[str, Any] | None]:
-    """Return the attempts that are over, the newest first, given the values of their keys."""
+    """Return the finished attempts, newest first, given the values of the history keys."""
     return [
         (_attempt(each) or {})
         | {"traceback": each.traceback, "outcome": outcome_of(each.error, each.is_skipped)}
@@ -63,11 +63,11 @@ def _view(
     next_due = state.next
     if current is not None and current.ended is None and current.started / 1000 > now + 1:
         is_running = False
-        next_due = current.due  # it was claimed ahead of its time
+        next_due = current.due  # the run was claimed early and is not due yet
     not_before = 0 if is_running else _end_of_pause(state, crashes)
     waiting = [state.requested] if state.paused else [state.requested, state.next]
     if current is not None and not (is_running or state.paused):
-        waiting.append(current.started)  # it has failed, or was interrupted
+        waiting.append(current.started)  # the attempt failed or was interrupted, and awaits a retry
     times = (max(each, not_before) / 1000 for each in waiting if each is not None)
     late = now - min(times, default=now)
     overdue = int(late) if late >= OVERDUE_SECONDS else 0
@@ -96,7 +96,7 @@ def _view(
 
 
 def _end_of_pause(state: State, crashes: Crashes) -> int:
-    """Return the time before which no attempt starts, because of failures or crashes."""
+    """Return the time when the backoff after failures or crashes ends; 0 if there is none."""
     is_retried = state.current is not None and state.current.ended is not None and state.failures
     return max(crashes.not_before, (is_retried and state.pending) or 0)
 
