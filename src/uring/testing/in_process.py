@@ -24,7 +24,7 @@ from uring.server.embedded import EmbeddedNode
 T = TypeVar("T")
 _HOST = "127.0.0.1"
 _MEMORY = "/dev/shm"
-"""A directory on Linux whose files are in memory."""
+"""A directory that is backed by memory (tmpfs) on Linux."""
 
 
 @define(eq=False)
@@ -43,7 +43,7 @@ class TestingNode:
     _redirection: ExitStack = field(factory=ExitStack, init=False)
 
     __test__ = False
-    """This keeps pytest from looking for tests in a class with such a name."""
+    """Keeps pytest from collecting this class, whose name starts with "Test"."""
 
     @property
     def engine(self) -> Engine:
@@ -85,7 +85,7 @@ async def _start(options: tuple[str, ...]) -> TestingNode:
     with ExitStack() as ports:
         endpoint = _reserve_address(ports)
         etcd = _reserve_address(ports)
-        if sys.platform != "linux":  # other systems let no second socket bind such a port
+        if sys.platform != "linux":  # elsewhere, the node could not bind a reserved port
             ports.close()
         service = EmbeddedNode(
             "--bootstrap",
@@ -102,10 +102,10 @@ async def _start(options: tuple[str, ...]) -> TestingNode:
 
 
 def _reserve_address(ports: ExitStack) -> str:
-    """Return a free address, which the system gives to nobody else until ``ports`` is closed.
+    """Return a free address, and keep its port reserved until ``ports`` is closed.
 
-    Otherwise, tests in other processes could get it before the node listens, or while it is
-    suspended.
+    Otherwise, a test in another process could take the port before the node listens on it, or while
+    the node is suspended.
     """
     reserved = ports.enter_context(socket.socket())
     reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -127,7 +127,8 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     reactor: Any = imported
     if not reactor.running:
-        # Under freezegun, time.time() depends on the caller, so that some timers never fire.
+        # Bypass freezegun.  Its time.time() returns frozen or real time depending on the caller, so
+        # some of the reactor's timers would never fire.
         reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
         Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True).start()
 
@@ -136,7 +137,8 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     node = wait_for(_start(options))
     try:
-        with redirected_to(node.endpoint):  # in this thread, because clients wait for the node
+        # Redirect from this thread rather than the reactor's, because clients block on the node.
+        with redirected_to(node.endpoint):
             yield node
     finally:
         wait_for(node.stop())

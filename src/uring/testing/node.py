@@ -38,7 +38,7 @@ class Host:
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
-            start_new_session=True,  # after Ctrl-C, the tests still clean up
+            start_new_session=True,  # survive Ctrl-C, so that the tests can still clean up
         )
         atexit.register(self._end)
 
@@ -48,7 +48,9 @@ class Host:
 
     def _end(self) -> None:
         if self.is_usable:
-            self._process.communicate("\n")  # a forked child may keep the pipe open
+            # Send an empty line to make the subprocess exit.  EOF is not enough, because a forked
+            # child may keep the pipe open.
+            self._process.communicate("\n")
 
     def ask(self, command: str) -> list[str]:
         assert self._process.stdin is not None and self._process.stdout is not None
@@ -110,7 +112,8 @@ class UringNode:
             asyncio.get_running_loop()
         except RuntimeError:
             return self._advance(seconds, timeout)
-        return asyncio.to_thread(self._advance, seconds, timeout)  # the jobs need the loop
+        # Wait in a thread, because the due jobs need the event loop to run.
+        return asyncio.to_thread(self._advance, seconds, timeout)
 
     def _advance(self, seconds: float, timeout: float) -> None:
         advance(time_travel.TestNode(self.endpoint, self.etcd), seconds, timeout)

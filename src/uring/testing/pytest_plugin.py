@@ -24,7 +24,8 @@ def uring_node(request: pytest.FixtureRequest) -> Iterator[UringNode]:
     from uring.client.endpoint_override import redirected_to
 
     node = _node_of(request.node)
-    with redirected_to(node.endpoint):  # an earlier fixture may have set the variables
+    # Redirect again, because an earlier fixture may have set the environment variables.
+    with redirected_to(node.endpoint):
         yield node
 
 

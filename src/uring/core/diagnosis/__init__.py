@@ -1,8 +1,8 @@
-"""Diagnosis of a cluster: what is wrong, and what to do about it.
+"""Diagnoses a cluster: what is wrong, and what to do about it.
 
-``uring doctor`` and the page GET /cluster/findings share this package.  It depends only on what
-nodes report, and asks no node itself.
+Both ``uring doctor`` and GET /cluster/findings use this package.  It only analyses what nodes have
+reported, and sends no requests itself.  Each problem that it detects is called a *finding*.
 
-Start with ``diagnose.py``, which derives the findings from the view of ``cluster_view.py``.
-``findings.py`` has every kind of finding, and each other file checks one topic.
+Start with ``diagnose.py``, which derives findings from the model in ``cluster_view.py``.
+``findings.py`` defines the kinds of findings, and each of the other files checks one topic.
 """

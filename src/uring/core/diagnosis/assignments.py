@@ -1,4 +1,4 @@
-"""Findings about items whose work fails, or that no worker has ever served."""
+"""Findings about assignment sets whose items are failing or have never had a worker."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ from uring.core.recipes.assignments import Keys
 def check_assignments(
     sets: Iterable[Mapping[str, Any]], partitions: Iterable[Mapping[str, Any]]
 ) -> Iterator[Finding]:
-    """Yield the findings in the answers to GET /assignments and GET /partitions."""
-    started = {each["name"] for each in partitions}  # these have findings of their own
+    """Yield findings based on the responses of GET /assignments and GET /partitions."""
+    # Once a worker has created a set's partitions, the partition checks report missing workers.
+    started = {each["name"] for each in partitions}
     for each in sets:
         name = each["name"]
         subject = f"assignments {name!r}"

@@ -11,7 +11,7 @@ from uring.core.diagnosis.findings import Finding, Kind
 
 
 def check_backups(view: ClusterView) -> Iterator[Finding]:
-    """Yield the findings about the backups of each running member that has a --backup-dir."""
+    """Yield findings about the backups of each running member that has a --backup-dir."""
     for cluster in view.named:
         for member in cluster.members.values():
             backup = member.latest.get("backup")

@@ -1,4 +1,4 @@
-"""Findings about certificates that will expire, or have expired."""
+"""Findings about certificates that have expired or will expire soon."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ DAY_SECONDS = 86400
 
 
 def check_certificates(view: ClusterView) -> Iterator[Finding | None]:
-    """Yield a finding for each member that has to renew a certificate soon."""
+    """Yield a finding for each member with a certificate that must be renewed soon."""
     for cluster in view.named:
         for member in cluster.members.values():
             yield _expiring(member.name, member.latest)
 
 
 def _expiring(subject: str, report: Mapping[str, Any]) -> Finding | None:
-    """Compare with the clock of the node: a wrong one is a finding of its own."""
+    """Check for expiry by the node's own clock.  A wrong clock is reported separately."""
     now = float(report.get("wall_time") or 0.0) + float(report.get("age") or 0.0)
     ends = sorted(
         (end, file)

@@ -1,4 +1,8 @@
-"""The state of clusters, joined from the answers of several nodes."""
+"""A model of one or more clusters, assembled from the responses of several nodes.
+
+To *probe* an address is to request the status of the node there.  An address is *named* if the
+operator passed it in, as opposed to one that was discovered through another node.
+"""
 
 from __future__ import annotations
 
@@ -14,42 +18,42 @@ from uring.core.diagnosis.procfs import Process
 from uring.core.recipes.problems import ProcessProblems
 
 SECURE = "https://"
-"""Prefix of the addresses of nodes that use TLS."""
+"""The address prefix of nodes that use TLS."""
 
 
 class Outcome(StrEnum):
-    """The outcomes of asking an address."""
+    """The possible outcomes of probing an address."""
 
     ANSWERED = "answered"
     REFUSED = "refused"
     SILENT = "silent"
-    """Timeout of the connection or of the answer."""
+    """The connection attempt or the request timed out."""
     UNAUTHORIZED = "unauthorized"
     TLS = "tls"
     FULL = "full"
-    """The node has reached a limit of connections."""
+    """The node has reached a connection limit."""
     FOREIGN = "foreign"
-    """The answer is not that of a node."""
+    """Something responded, but it is not a uring node."""
     UNREACHABLE = "unreachable"
 
 
 PROBLEM_SECONDS = 5.0
-"""Older problems with peers are ignored: nodes connect again every two seconds."""
+"""The age above which a peer connection problem is ignored.  Nodes reconnect every two seconds."""
 STALE_SECONDS = 3.0
-"""Older reports of members are ignored: members report once a second."""
+"""The age above which a member's report is stale.  Members report once a second."""
 NEVER = 1e9
-"""The age of reports that never came."""
+"""The placeholder age, in seconds, of a report that was never received."""
 
 
 class PeerProblem(msgspec.Struct, frozen=True):
-    """A problem of a node's connection to a peer, from GET /status."""
+    """A problem with a node's connection to a peer, as reported by GET /status."""
 
     address: str = ""
     code: str = ""
     reason: str = ""
     node: int | None = None
     by: str = ""
-    """ "here" if the node refused the peer, "there" if the peer refused the node."""
+    """Which side refused the connection: "here" for this node, "there" for the peer."""
     age: float = 0.0
 
     def __str__(self) -> str:
@@ -58,38 +62,39 @@ class PeerProblem(msgspec.Struct, frozen=True):
 
 @frozen
 class ProbeResult:
-    """The answer of one address, or the reason why there is none."""
+    """The responses from one address, or the reason why it did not respond."""
 
     address: str
     named: bool
-    """Whether the operator named the address.  Otherwise, a node did."""
+    """True if the operator supplied the address, False if it was learned from a node."""
     outcome: Outcome = Outcome.ANSWERED
     detail: str = ""
     code: str = ""
-    """The error code of the answer."""
+    """The error code, if the probe failed."""
     status: Mapping[str, Any] = field(factory=dict)
-    """The answer to GET /status.  Without a token, only "id" and "cluster" are known."""
+    """The response of GET /status.  Without a token, it contains only "id" and "cluster"."""
     nodes: tuple[Mapping[str, Any], ...] = ()
-    """The answer to GET /cluster."""
+    """The response of GET /cluster."""
     clock: tuple[float, float] | None = None
-    """The offset of its wall clock from ours, and the uncertainty of it, in seconds."""
+    """The offset of the node's wall clock from ours, and the margin of error, in seconds."""
     read_error: str | None = None
-    """The error of a linearizable read.  Empty if it succeeded, None if it was not tried."""
+    """The error from a test linearizable read: empty if it succeeded, None if it was not
+    attempted."""
     writes_ms: tuple[float, ...] = ()
-    """The duration of synced writes to its disk."""
+    """The durations of synced test writes to the node's disk, in milliseconds."""
     write_error: str = ""
     partitions: tuple[Mapping[str, Any], ...] = ()
-    """The answer to GET /partitions."""
+    """The response of GET /partitions."""
     schedules: tuple[Mapping[str, Any], ...] = ()
-    """The answer to GET /schedules."""
+    """The response of GET /schedules."""
     timers: tuple[Mapping[str, Any], ...] = ()
-    """The answer to GET /timers."""
+    """The response of GET /timers."""
     assignments: tuple[Mapping[str, Any], ...] = ()
-    """The answer to GET /assignments."""
+    """The response of GET /assignments."""
     processes: tuple[ProcessProblems, ...] = ()
-    """The problems that processes have published."""
+    """The problems that client processes have published."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
-    """The workers of the ring, from GET /mring/handoff."""
+    """The ring's workers, from GET /mring/handoff."""
     checks: tuple[str, ...] = ()
     """The failed checks of GET /readyz, which needs no token."""
 
@@ -107,12 +112,12 @@ class ProbeResult:
 
     @property
     def scheme(self) -> str:
-        """The prefix for endpoints of this node's cluster: "https://" or nothing."""
+        """The scheme to put before endpoints of this node's cluster: "https://" or ""."""
         return SECURE if self.address.startswith(SECURE) else ""
 
     @property
     def has_diverged(self) -> bool:
-        """Whether the node has stopped serving, because its log does not fit the cluster's."""
+        """Whether the node has stopped serving because its log conflicts with the cluster's."""
         return "diverged" in (self.status.get("fault_codes") or ())
 
     @property
@@ -122,12 +127,12 @@ class ProbeResult:
 
     @property
     def advertised(self) -> str:
-        """The address by which other nodes reach this one."""
+        """The address at which other nodes reach this node."""
         return str(self.own.get("address") or plain(self.address))
 
     @property
     def problems(self) -> list[PeerProblem]:
-        with suppress(msgspec.ValidationError):  # it is not a node, or much newer
+        with suppress(msgspec.ValidationError):  # not a uring node, or a much newer release
             found = msgspec.convert(self.status.get("peer_problems") or [], list[PeerProblem])
             recent = [each for each in found if each.age <= PROBLEM_SECONDS]
             return sorted(recent, key=lambda each: each.age)
@@ -141,14 +146,14 @@ def plain(address: str) -> str:
 
 @frozen
 class PeerReport:
-    """The entry of a member in another node's GET /cluster."""
+    """What one node (``by``) reports about another member in its GET /cluster."""
 
     by: ProbeResult
     entry: Mapping[str, Any]
 
     @property
     def is_fresh(self) -> bool:
-        """Whether the member is connected to the node, and has just reported."""
+        """Whether the member is connected to the reporting node, and was heard from recently."""
         return bool(self.entry.get("connected")) and self.age < STALE_SECONDS
 
     @property
@@ -163,13 +168,13 @@ class MemberView:
     is_voter: bool
     instance: str
     reports: list[PeerReport] = field(factory=list)
-    """The reports of other nodes, the newest first."""
+    """What other nodes report about this member, newest first."""
     probe: ProbeResult | None = None
-    """The result of asking the member itself."""
+    """The result of probing the member's address."""
     answer: ProbeResult | None = None
-    """The same if the member answered, and not another node at its address."""
+    """Like ``probe``, but set only if this member responded, not another node at its address."""
     stopped: Process | None = None
-    """Its process, if that runs on this machine and is stopped."""
+    """The member's process, if it is on this machine and suspended (for example by SIGSTOP)."""
 
     @property
     def name(self) -> str:
@@ -181,31 +186,35 @@ class MemberView:
 
     @property
     def is_alive(self) -> bool:
-        """Whether the member runs, according to itself or to others."""
+        """Whether the member is running, according to its own response or to other nodes."""
         return self.answer is not None or any(report.is_fresh for report in self.reports)
 
     @property
     def answers(self) -> bool:
-        """Whether the member answers us, or others if we cannot reach it."""
+        """Whether the member is responsive: to our probe or, if we cannot reach it, to
+        other nodes.
+        """
         return self.outcome == Outcome.UNAUTHORIZED or (
             self.is_alive and self.outcome != Outcome.SILENT
         )
 
     @property
     def is_gone(self) -> bool:
-        """Whether nothing listens at its address.  A slow member still accepts connections."""
+        """Whether nothing listens at the member's address.  A slow member still accepts
+        connections.
+        """
         return not self.is_alive and self.outcome == Outcome.REFUSED
 
     @property
     def latest(self) -> Mapping[str, Any]:
-        """The newest entry of the member in any GET /cluster."""
+        """The most recent information about the member from any node's GET /cluster."""
         if self.answer is not None and self.answer.own:
             return self.answer.own
         return self.reports[0].entry if self.reports else {}
 
     @property
     def location(self) -> tuple[str, str]:
-        """The machine (or container) and the data directory of its last run, if known."""
+        """The host (or container) and data directory that the member last ran with, if known."""
         return str(self.latest.get("host", "")), str(self.latest.get("data_dir", ""))
 
     @property
@@ -219,18 +228,18 @@ class MemberView:
 
     @property
     def known_index(self) -> int:
-        """The end of its log, as far as known; 0 if unknown."""
+        """The highest log index that the member is known to have; 0 if unknown."""
         matched = [int(each.entry.get("match_index", 0)) for each in self.reports]
         return self.applied if self.is_alive else max(self.applied, *matched, 0)
 
 
 @define
 class Cluster:
-    """One cluster: the nodes that answered, and the members that they report."""
+    """One cluster: the nodes that responded, and the members that they report."""
 
     id: str
     results: list[ProbeResult]
-    """The nodes that answered, the most up-to-date first, and those that have diverged last."""
+    """The nodes that responded, ordered from most to least up to date, with diverged nodes last."""
     members: dict[int, MemberView] = field(factory=dict, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -264,12 +273,12 @@ class Cluster:
 
     @property
     def serves(self) -> bool:
-        """Whether any node completed a linearizable read, which takes a majority."""
+        """Whether any node completed a linearizable read, which requires a quorum."""
         return any(result.read_error == "" for result in self.results)
 
     @property
     def has_quorum(self) -> bool:
-        """Whether enough voters reach each other."""
+        """Whether a quorum of voters can reach each other."""
         return self.serves or len(self.connected_voters()) >= self.quorum
 
     @property
@@ -284,16 +293,16 @@ class Cluster:
 
     @property
     def peer_option(self) -> str:
-        """The option for nodes that are to join this cluster."""
+        """The ``--peer`` option with which a new node can join this cluster."""
         return f"--peer {plain(self.contact.address)}"
 
     def entries_behind(self, member: MemberView) -> int:
-        """Return by how many entries a member is behind; 0 if unknown."""
+        """Return how many log entries a member is behind the commit index; 0 if unknown."""
         known = member.known_index
         return max(0, self.commit - known) if known else 0
 
     def connected_voters(self) -> list[MemberView]:
-        """Return the largest set of voters that are connected to one of them."""
+        """Return the largest group of voters that a single responding node is connected to."""
         groups = [
             [voter for voter in self.voters if self._is_connected(result, voter)]
             for result in self.results
@@ -301,7 +310,7 @@ class Cluster:
         return max(groups, key=len, default=[])
 
     def _is_connected(self, result: ProbeResult, member: MemberView) -> bool:
-        """Tell whether a node is connected to ``member``, which may be the node itself."""
+        """Return whether the probed node is connected to ``member``, or is that member."""
         if member.answer is result:
             return True
         report = next((each for each in member.reports if each.by is result), None)
@@ -314,13 +323,15 @@ class Cluster:
 class ClusterView:
     results: list[ProbeResult]
     by_node: bool = False
-    """Whether the view of a single node is all there is.  The doctor asks every node."""
+    """True if a node built this view from its own knowledge.  The doctor probes every
+    node instead."""
     earlier: ClusterView | None = None
-    """The state a moment earlier."""
+    """A view taken a moment earlier, for measuring progress."""
     process: Callable[[str], Process | None] = lambda address: None
-    """Returns the process that listens at an address of this machine."""
+    """A function that returns the local process listening at an address, if any."""
     clusters: list[Cluster] = field(init=False)
-    """The clusters, starting with the one of most addresses that the operator named."""
+    """The clusters found, sorted by how many of their addresses the operator supplied,
+    most first."""
 
     def __attrs_post_init__(self) -> None:
         groups: dict[str, list[ProbeResult]] = {}
@@ -336,7 +347,7 @@ class ClusterView:
 
     @property
     def named(self) -> list[Cluster]:
-        """The clusters of which the operator named a node; all if there is none."""
+        """The clusters that the operator supplied an address of, or all if there are none."""
         found = [c for c in self.clusters if any(result.named for result in c.results)]
         return found or self.clusters
 
@@ -344,12 +355,12 @@ class ClusterView:
         return next((each for each in self.clusters if each.id == cluster_id), None)
 
     def at(self, address: str) -> ProbeResult | None:
-        """Return the result of asking ``address``."""
+        """Return the result of probing ``address``, or None if it was not probed."""
         wanted = plain(address)
         return next((each for each in self.results if plain(each.address) == wanted), None)
 
     def member_at(self, result: ProbeResult) -> MemberView | None:
-        """Return the member that has the address of ``result``."""
+        """Return the member that is registered at the address of ``result``."""
         where = plain(result.address)
         members = [m for cluster in self.clusters for m in cluster.members.values()]
         return next((m for m in members if m.address == where or m.probe is result), None)
@@ -360,7 +371,8 @@ class ClusterView:
         for result in cluster.results:
             for entry in result.nodes:
                 node_id = int(entry.get("id", 0))
-                # Only the most up-to-date node knows which members there are.
+                # Take the membership from the most up-to-date node only.  The other nodes just add
+                # reports about those members.
                 if not entry.get("member") or (
                     result is not cluster.results[0] and node_id not in members
                 ):

@@ -1,4 +1,4 @@
-"""Derives findings from the state of clusters."""
+"""Runs all checks on a :class:`ClusterView` and collects the findings."""
 
 from __future__ import annotations
 
@@ -29,18 +29,19 @@ from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0
-"""Larger differences of wall clocks are reported: certificates and logs depend on them."""
+"""The wall-clock skew above which a finding is reported.  Certificates and logs rely on
+the clock."""
 HERE = "this machine"
 
 _CONNECTION_ERRORS = {
     "refused": (Outcome.REFUSED, "connection refused: nothing is listening there"),
     "unreachable": (Outcome.UNREACHABLE, "it cannot be reached"),
 }
-"""Outcome and detail of a probe, by the code of a node's problem with a peer."""
+"""Maps the code of a peer connection problem to the equivalent probe outcome and detail."""
 
 
 def diagnose(view: ClusterView) -> list[Finding]:
-    """Return all findings, the most urgent first."""
+    """Return all findings, most urgent first."""
     refused = RefusedNodes(view)
     found: list[Finding | None] = [*_check_addresses(view), *refused.findings]
     found.append(_several_clusters(view, refused.founders))
@@ -52,7 +53,9 @@ def diagnose(view: ClusterView) -> list[Finding]:
         wiped = refused.wiped.get(cluster.id, set())
         diverged = check_divergence(cluster)
         found += diverged.values()
-        if not diverged:  # the advice for a lost quorum would choose a disk by its length alone
+        # Skip the quorum check if logs have diverged.  Its advice would pick the disk to recover
+        # from by log length alone, which may be the wrong disk.
+        if not diverged:
             found.append(check_quorum(cluster, wiped))
         for member in cluster.members.values():
             if member.id not in wiped and (member.answer or member).address not in diverged:
@@ -63,12 +66,13 @@ def diagnose(view: ClusterView) -> list[Finding]:
 def diagnose_from_node(
     status: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]], scheme: str = ""
 ) -> list[Finding]:
-    """Return the findings of a single node, from its own GET /status and GET /cluster.
+    """Return the findings that one node can derive from its own GET /status and GET /cluster.
 
-    ``scheme`` is "https://" if clients reach the node by Outcome.TLS.  This does not block.
+    ``scheme`` is "https://" if clients connect to the node with TLS.  This function does not block.
     """
     own = next((node for node in nodes if node.get("id") == status.get("id")), {})
-    has_state = status.get("applied_index", 0) > 0  # otherwise it was not added completely yet
+    # A node that has applied nothing is still being added, and has not been removed.
+    has_state = status.get("applied_index", 0) > 0
     if status.get("role") == "NonMember" and status.get("cluster") and has_state:
         return [_removed(status, str(own.get("address", "")), scheme)]
     result = ProbeResult(
@@ -88,7 +92,7 @@ def diagnose_from_node(
 
 
 def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
-    """Return the finding of a removed node, whose view of the other members is old."""
+    """Return the finding for a removed node, whose view of the other members is out of date."""
     node_id = status["id"]
     members = ",".join(scheme + each for each in status["ask"])
     purpose = "only if it should rejoin; otherwise stop it"
@@ -101,7 +105,7 @@ def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
 
 
 def _check_addresses(view: ClusterView) -> Iterator[Finding]:
-    """Yield the findings about each address."""
+    """Yield findings about the probed addresses that did not respond normally."""
     closed = [each for each in view.results if each.outcome == Outcome.UNAUTHORIZED]
     if closed:
         yield Finding(
@@ -137,7 +141,7 @@ def _reports_certificates(view: ClusterView, result: ProbeResult) -> bool:
 
 
 def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
-    """Report an address that does not answer, unless it belongs to a member that is down."""
+    """Report an unresponsive address, unless it belongs to a member that is reported as down."""
     where = plain(result.address)
     process = view.process(where)
     member = view.member_at(result)
@@ -164,7 +168,7 @@ def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
 
 
 def _without_token(result: ProbeResult) -> Iterator[Finding]:
-    """Report the checks of GET /readyz, which needs no token."""
+    """Diagnose a node from the failed checks of GET /readyz, which needs no token."""
     where = plain(result.address)
     failed = {line.partition(" ")[0]: line for line in result.checks}
     if any("etcd" in line for line in result.checks):
@@ -190,7 +194,7 @@ def _without_token(result: ProbeResult) -> Iterator[Finding]:
 
 
 def _tls_advice(result: ProbeResult) -> str:
-    """Return the command to type, by the code of the client's error."""
+    """Return the command to suggest for a TLS error, based on the error's code."""
     where = plain(result.address)
     if result.code == TlsRequired.code:
         return f"uring -e https://{where} --ca FILE doctor"
@@ -209,7 +213,10 @@ def _tls_advice(result: ProbeResult) -> str:
 
 
 def _several_clusters(view: ClusterView, founders: set[str]) -> Finding | None:
-    """Check that the operator named nodes of one cluster; ``founders`` have their own finding."""
+    """Report if the operator's endpoints belong to more than one cluster.
+
+    The addresses in ``founders`` are ignored, because they are already reported as wiped members.
+    """
     belongs: dict[str, list[str]] = {}
     for result in view.results:
         if result.named and result.cluster and plain(result.address) not in founders:
@@ -230,11 +237,12 @@ def _several_clusters(view: ClusterView, founders: set[str]) -> Finding | None:
 
 
 def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
-    """Return the offset of each wall clock from this machine's, and its uncertainty, in seconds.
+    """Return each wall clock's offset from this machine's, and the margin of error, in seconds.
 
-    The clock of a member that was not asked is taken from the reports of others.
+    For a member that was not probed, the offset is estimated from other nodes' reports.
     """
-    found = {} if view.by_node else {HERE: (0.0, 0.0)}  # a node has its own clock in the view
+    # A node's own clock is already part of its view, so don't add it a second time.
+    found = {} if view.by_node else {HERE: (0.0, 0.0)}
     for result in view.results:
         if result.clock is not None:
             found[f"node {result.id} ({result.own.get('address', '?')})"] = result.clock
@@ -250,7 +258,8 @@ def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
 
 def _check_clocks(view: ClusterView) -> Iterator[Finding]:
     found = clocks(view)
-    # Of two clocks, the node's is reported: people set nodes' clocks, not their own.
+    # With only two clocks, a median cannot tell which is wrong.  Blame the node's clock, because
+    # that is the one that an operator would adjust.
     middle = 0.0 if len(found) == 2 else median([offset for offset, _ in found.values()])
     for name, (offset, uncertainty) in found.items():
         ahead = offset - middle

@@ -15,14 +15,14 @@ from uring.core.diagnosis.findings import (
 )
 
 SLOW_MS = 25.0
-"""A median of synced writes above this makes a whole cluster slow."""
+"""The median latency of synced writes above which a disk slows down the whole cluster."""
 SLOW_MEAN_MS = 100.0
-"""Limit for the mean of the last minutes if the disk is fast at the moment."""
+"""The threshold for the recent mean log write latency, used if test writes were also measured."""
 MIB = 2**20
 FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05
 FREE_ENOUGH = 2**30
-"""Enough free bytes on a disk of any size."""
+"""The amount of free space, in bytes, that is enough however large the disk is."""
 
 
 def check_space(member: MemberView) -> Finding | None:
@@ -53,7 +53,7 @@ def check_speed(cluster: Cluster, member: MemberView) -> Finding | None:
 
 
 def _slowness(member: MemberView) -> list[str]:
-    """Return the evidence that the disk of a member is slow."""
+    """Return the evidence that a member's disk is slow, or an empty list if it is not."""
     entry = member.latest
     answer = member.answer
     evidence = []
@@ -73,7 +73,7 @@ def _slowness(member: MemberView) -> list[str]:
 
 
 def _space(member: MemberView) -> tuple[int, int, int]:
-    """Return free, total, and reserved bytes of the member's disk; negative if unknown."""
+    """Return the free, total and reserved bytes of a member's disk; negative if unknown."""
     entry = member.latest
     free = int(entry.get("disk_free", -1))
     total = int(entry.get("disk_total", -1))
@@ -85,13 +85,13 @@ def _is_full(member: MemberView) -> bool:
 
 
 def is_nearly_full(free: int, total: int, reserve: int) -> bool:
-    """Tell whether a disk needs more space soon."""
+    """Return whether a disk will need more space soon."""
     share = min(FREE_ENOUGH, FREE_SHARE * total) if total > 0 else 0
     return 0 <= free < max(FREE_MIN, 2 * reserve, share)
 
 
 def disk_full(subject: str, free: int, total: int, reserve: int, data_dir: str) -> Finding:
-    """Return the finding that the disk of ``data_dir`` is nearly full."""
+    """Return a finding that the disk that holds ``data_dir`` is nearly full."""
     evidence = f"{free / MIB:.0f} MiB of {total / MIB:.0f} MiB are free"
     if reserve:
         evidence += f"; below {reserve / MIB:.0f} MiB new data is rejected (--disk-reserve-mb)"

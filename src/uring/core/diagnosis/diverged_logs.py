@@ -1,4 +1,4 @@
-"""Findings about nodes that have stopped serving, because their logs contradict the cluster's."""
+"""Findings about nodes that have stopped serving because their log conflicts with the cluster's."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _MANUAL = 'docs/operations/emergencies.md, "When a disk is wrong"'
 
 
 def check_divergence(cluster: Cluster) -> dict[str, Finding]:
-    """Return the finding of each node that has diverged, by the address at which it answers."""
+    """Return a finding for each diverged node, keyed by the address at which it responded."""
     return {each.address: _diverged(cluster, each) for each in cluster.results if each.has_diverged}
 
 
@@ -29,7 +29,7 @@ def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
         "if the right disk of a member still exists: stop that member, and start it with that disk",
         f"otherwise decide which member's data to keep: see {_MANUAL}",
     )
-    # A clone knows the address of its original as its own.
+    # Use the probed address.  A node on a cloned disk would advertise the original node's address.
     subject = f"node {result.id} ({plain(result.address)})"
     reason = str(result.status.get("unavailable"))
     return Finding(Kind.WRONG_DISK, subject, _TEXT, [reason, *logs], advice)
@@ -45,6 +45,6 @@ def _log_of(result: ProbeResult) -> str:
 
 
 def wrong_disk_without_token(result: ProbeResult, fault: str) -> Finding:
-    """Return the finding about a node whose GET /readyz shows ``fault``."""
+    """Return the finding for a diverged node, based only on the ``fault`` in its GET /readyz."""
     advice = f"uring --token-file FILE doctor  # compare the members; see {_MANUAL}"
     return Finding(Kind.WRONG_DISK, plain(result.address), _TEXT, [fault], [advice])

@@ -1,4 +1,4 @@
-"""Findings about the etcd cluster of processes with ``--engine``."""
+"""Findings about the etcd cluster that stores the data when uring runs with ``--engine``."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _MAKE_ROOM = (
 
 
 def check_etcd(results: Sequence[ProbeResult]) -> Iterator[Finding]:
-    """Yield the findings in the status of each process."""
+    """Yield findings about etcd, based on the status of each uring process that uses it."""
     for result in results:
         if result.status.get("engine") == "etcd":
             yield from _check_status(result.status, plain(result.address) or "this process")
 
 
 def check_etcd_without_token(failed: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield the findings in the failed checks of GET /readyz, which are given by their names."""
+    """Yield findings about etcd, given the failed checks of GET /readyz by name."""
     if "disk" in failed:
         yield _no_space(failed["disk"].partition(": ")[2])
     if "alarms" in failed:
@@ -38,7 +38,7 @@ def check_etcd_without_token(failed: Mapping[str, str]) -> Iterator[Finding]:
 
 def _check_status(status: Mapping[str, Any], process: str) -> Iterator[Finding]:
     faults = dict(zip(status.get("fault_codes", ()), status.get("faults", ()), strict=False))
-    members = status.get("etcd_members", ())  # version 0.2 does not have them
+    members = status.get("etcd_members", ())  # release 0.2 does not report this field
     silent = [each for each in members if each["problem"]]
     if "space" in faults:
         yield _no_space(

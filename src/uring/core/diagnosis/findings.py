@@ -1,4 +1,4 @@
-"""The findings of a diagnosis, and the commands that they suggest."""
+"""The kinds of findings, and helpers that build the commands that findings suggest."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ RENEW = (
 
 
 class Kind(StrEnum):
-    """All kinds of findings, in the order in which they should be solved."""
+    """All kinds of findings, in the order in which they should be fixed."""
 
     CONFIGURATION = "configuration"
     DIRECTORY = "data directory"
@@ -71,7 +71,7 @@ def _lines(lines: Iterable[str]) -> tuple[str, ...]:
 
 @frozen
 class Finding:
-    """One problem, with its evidence and with commands to type next.  Empty lines are dropped."""
+    """One problem, with its evidence and suggested next commands.  Empty lines are dropped."""
 
     kind: Kind
     subject: str
@@ -91,14 +91,14 @@ class Finding:
 
 
 def ordered(findings: Iterable[Finding]) -> list[Finding]:
-    """Return the findings in the order of their kinds, each kind once for each subject."""
+    """Sort the findings by kind, keeping only the first one for each kind and subject."""
     order = list(Kind)
     once = {(each.kind, each.subject): each for each in reversed(list(findings))}
     return sorted(once.values(), key=lambda each: (order.index(each.kind), each.subject))
 
 
 def port_taken(address: str, process: Process | None, detail: str = "") -> Finding:
-    """Return the finding that another program uses the port of a node."""
+    """Return a finding that another program is using a node's port."""
     port = address.rpartition(":")[2]
     return Finding(
         Kind.PORT_TAKEN,
@@ -114,7 +114,7 @@ def port_taken(address: str, process: Process | None, detail: str = "") -> Findi
 
 
 def data_exposed(subject: str, data_dir: str, host: str) -> Finding:
-    """Return the finding that other users of ``host`` can read a data directory."""
+    """Return a finding that other users of ``host`` can read a data directory."""
     return Finding(
         Kind.EXPOSED,
         subject,
@@ -124,10 +124,10 @@ def data_exposed(subject: str, data_dir: str, host: str) -> Finding:
 
 
 def start_again(entry: Mapping[str, Any]) -> str:
-    """Return how to start a node again with its data; ``entry`` is its entry in GET /cluster.
+    """Return a command that restarts a node with its data, given its entry in GET /cluster.
 
-    The command does nothing where the data is not: on another machine, outside of the node's
-    container, or while the disk is not mounted.
+    The command first checks that the journal exists, so it does nothing if it is run on the wrong
+    machine, outside the node's container, or while the disk is not mounted.
     """
     data_dir = str(entry.get("data_dir", ""))
     command = str(entry.get("command", ""))
@@ -137,13 +137,16 @@ def start_again(entry: Mapping[str, Any]) -> str:
 
 
 def curl(seen: ProbeResult, address: str, path: str) -> str:
-    """Return how to ask for a health check, which sends no secret, in the cluster of ``seen``."""
+    """Return a curl command for a health check, using the same scheme as the node ``seen``.
+
+    Health checks send no secret, so it is safe to skip certificate verification.
+    """
     url = shlex.quote(f"{seen.scheme or 'http://'}{address}/{path}")
     return f"curl -v{'k' if seen.scheme else ''} {url}"
 
 
 def check_connection(cluster: Cluster, member: MemberView) -> str:
-    """Return how to test whether another node reaches ``member``."""
+    """Return a command that tests whether another node can reach ``member``."""
     contact = cluster.contact
     other = plain(contact.address) if contact.id != member.id else "each other member"
     return (
@@ -152,14 +155,14 @@ def check_connection(cluster: Cluster, member: MemberView) -> str:
 
 
 def bring_back(cluster: Cluster, member: MemberView) -> str:
-    """Return what to do about a member that the others do not reach."""
+    """Return the command to suggest for a member that the other nodes cannot reach."""
     if member.stopped is not None:
         return f"kill -CONT {member.stopped.pid}"
     return start_again(member.latest) if member.is_gone else check_connection(cluster, member)
 
 
 def replace_member(cluster: Cluster, member: MemberView) -> list[str]:
-    """Return how to replace a member that has lost its data."""
+    """Return the steps for replacing a member that has lost its data."""
     if not cluster.has_quorum:
         can_wait = len(cluster.voters) - member.is_voter >= cluster.quorum
         return ["start the other voters first" if can_wait else "", last_resort(cluster)]
@@ -170,7 +173,7 @@ def replace_member(cluster: Cluster, member: MemberView) -> list[str]:
 
 
 def last_resort(cluster: Cluster) -> str:
-    """Return where to read on if the quorum is lost forever.  The command changes nothing."""
+    """Return advice for a permanently lost quorum.  The suggested command is only a dry run."""
     contact = cluster.contact
     data_dir = shlex.quote(str(contact.status.get("data_dir") or "DIR"))
     return (

@@ -1,4 +1,4 @@
-"""Findings about the jobs of schedules and timers that crash, hang, fail or are late."""
+"""Findings about scheduled jobs and timers that crash, hang, fail or are late."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their proc
 
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
-    """Yield the findings in an answer to GET /schedules.  Nodes of 0.3 tell less."""
+    """Yield findings from a response of GET /schedules, in which 0.3 nodes omit some fields."""
     for each in schedules:
         if each["overdue"] and not (each.get("crashing") and each["running"]):
             yield _overdue_schedule(each)
@@ -89,7 +89,7 @@ def _bad_schedule(found: Mapping[str, Any]) -> Iterator[Finding]:
 
 
 def check_timers(sets: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
-    """Yield the findings in an answer to GET /timers."""
+    """Yield findings from a response of GET /timers."""
     for each in sets:
         yield from _check_set(each)
         yield from _wrong_clocks(each)
@@ -153,7 +153,7 @@ def _paused_set(found: Mapping[str, Any]) -> Finding:
 
 
 def _prospects(found: Mapping[str, Any]) -> str:
-    """Nodes before 0.6 do not tell whether failed timers are retried."""
+    """Summarise how many failed timers are retrying or given up.  Nodes before 0.6 omit this."""
     counts = {"retrying": found.get("retrying"), GIVEN_UP: found.get("given_up")}
     parts = [f"{count} {status}" for status, count in counts.items() if count]
     return f" ({', '.join(parts)})" if parts else ""

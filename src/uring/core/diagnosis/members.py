@@ -23,11 +23,11 @@ from uring.core.diagnosis.findings import (
 )
 
 BEHIND_MAX = 10_000
-"""Entries.  A member that is further behind will not serve its clients well soon."""
+"""The lag, in log entries, above which a member will not serve its clients well any time soon."""
 
 
 def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
-    """Return why the cluster cannot serve requests; ``wiped`` are members without their data."""
+    """Report why the cluster cannot serve requests.  ``wiped`` has the members that lost data."""
     if not cluster.voters or cluster.serves:
         return None
     voters = cluster.voters
@@ -47,7 +47,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
         f"{len(connected)} {'does' if len(connected) == 1 else 'do'}: nothing can be written"
     )
     advice = [bring_back(cluster, each) for each in missing if each.id not in wiped]
-    unknown = [  # these may run where we cannot reach them
+    unknown = [  # These voters may be running in a part of the network that we cannot reach.
         each
         for each in missing
         if each.id not in wiped
@@ -67,7 +67,7 @@ def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
 
 
 def _why_missing(member: MemberView) -> str:
-    """Return why the other members do not reach ``member``."""
+    """Return the reason why the other members cannot reach ``member``."""
     if member.answer is not None:
         return "it is running, but the others cannot reach it"
     if member.stopped is not None:
@@ -94,7 +94,7 @@ def check_member(
 
 def _down(cluster: Cluster, member: MemberView) -> Finding | None:
     if member.outcome == Outcome.FOREIGN:
-        return None  # this is a "port taken"
+        return None  # already reported as "port taken"
     behind = cluster.entries_behind(member)
     evidence = [
         f"{member.address}: {_why_missing(member)}",
@@ -107,12 +107,16 @@ def _down(cluster: Cluster, member: MemberView) -> Finding | None:
         kind = Kind.LAGGING
         text = f"it is {behind} entries behind, and does not answer"
     elif member.is_voter and not cluster.has_quorum:
-        return None  # this is part of "no quorum"
+        return None  # already covered by the "no quorum" finding
     return Finding(kind, member.name, text, evidence, [bring_back(cluster, member)])
 
 
 def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding | None:
-    """Compare with the commit index of a moment ago, because a busy cluster is always ahead."""
+    """Report a member that lags behind the cluster.
+
+    In a busy cluster, every member trails the current commit index.  A member is therefore compared
+    with the commit index of a moment ago, unless it is more than ``BEHIND_MAX`` entries behind.
+    """
     behind = cluster.entries_behind(member)
     before = view.earlier.cluster(cluster.id) if view.earlier is not None else None
     is_late = before is not None and member.applied < before.commit
@@ -131,7 +135,7 @@ def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding 
 
 
 def _isolated(cluster: Cluster, member: MemberView) -> Finding | None:
-    """Report members that will be behind after the next write."""
+    """Report a running member that is cut off, and so will fall behind with the next write."""
     if not cluster.has_quorum or not _is_isolated(cluster, member):
         return None
     text = "it is running, but the others cannot reach it"
@@ -140,7 +144,7 @@ def _isolated(cluster: Cluster, member: MemberView) -> Finding | None:
 
 
 def _is_isolated(cluster: Cluster, member: MemberView) -> bool:
-    """Tell whether no other member is connected to one that answers us."""
+    """Return whether a member responds to us although no other member is connected to it."""
     connected = {each.id for each in cluster.connected_voters()}
     reports = [report for report in member.reports if report.by.id in connected]
     return (

@@ -1,4 +1,4 @@
-"""Findings about partitions and vnodes that no process serves, or serves badly."""
+"""Findings about partitions and vnodes that are unserved or not served properly."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from uring.core.recipes.assignments import PARTITIONS_PREFIX
 from uring.core.recipes.partitions import COUNT_MAX, count_in
 
 STOP_SECONDS = 10.0
-"""The time after which work that should stop, but has not ended, is reported."""
+"""How long work may keep running after it was told to stop before this is reported."""
 SHOWN_MAX = 10
 _WHY_IDLE = {
     "not_begun": "has not begun them: its event loop is blocked, or it receives no updates",
@@ -25,7 +25,7 @@ _WHY_IDLE = {
 
 
 def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
-    """Yield the findings about work."""
+    """Yield findings about schedules, timers, assignments, partitions and rings."""
     for result in results:
         yield from check_schedules(result.schedules)
         yield from check_timers(result.timers)
@@ -34,7 +34,7 @@ def check_work(results: Sequence[ProbeResult]) -> Iterator[Finding]:
         for each in result.partitions:
             yield from _check_partitions(each)
             yield from _check_owners(each)
-            if "balance" in each:  # nodes of older releases do not tell
+            if "balance" in each:  # nodes of older releases omit the fields that these checks need
                 yield from _check_crashes(each)
                 yield from _check_steering(each)
                 yield from _check_load(each)
@@ -47,7 +47,8 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
     name = found["name"]
     awaited = found["waits_for"]
     aside = [[each["partition"]] * 2 for each in found.get("set_aside", ())]
-    withheld = _numbers([*found.get("paused", ()), *aside])  # these have findings of their own
+    # Paused and set-aside partitions have their own findings, so don't count them as unserved.
+    withheld = _numbers([*found.get("paused", ()), *aside])
     count = len(_numbers(found["unserved"]) - withheld)
     (subject, look) = _subject(name)
     if count:
@@ -89,7 +90,7 @@ def _check_partitions(found: Mapping[str, Any]) -> Iterator[Finding]:
 
 def _check_owners(found: Mapping[str, Any]) -> Iterator[Finding]:
     subject, look = _subject(found["name"])
-    if idle := found.get("idle"):  # nodes of older releases do not tell
+    if idle := found.get("idle"):  # nodes of older releases omit this field
         count = sum(count_in(each["ranges"]) for each in idle)
         yield Finding(
             Kind.IDLE,
@@ -210,7 +211,7 @@ def describe_heavy(heavy: Mapping[str, Any]) -> str:
 
 
 def as_text(ranges: Sequence[Sequence[int]]) -> str:
-    """Return ranges as ``0-3,5``."""
+    """Format ranges as text, such as ``0-3,5``."""
     return ",".join(f"{a}-{b}" if a != b else str(a) for a, b in ranges)
 
 
@@ -224,7 +225,7 @@ def _numbers(ranges: Sequence[Sequence[int]]) -> set[int]:
 
 
 def _subject(name: str) -> tuple[str, str]:
-    """Return the subject of the findings about partitions, and the command that shows them."""
+    """Return the subject for findings about a partition set, and the command that shows the set."""
     return f"partitions {name!r}", f"uring partitions show {shlex.quote(name)}"
 
 

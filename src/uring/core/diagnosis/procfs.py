@@ -1,4 +1,7 @@
-"""Finds the processes that listen at a port or hold a lock, as far as this user may see them."""
+"""Uses /proc to find the process that listens on a port or holds a file lock.
+
+Only processes that the current user may inspect can be identified.
+"""
 
 from __future__ import annotations
 
@@ -14,12 +17,12 @@ from attrs import define, frozen
 LISTEN = "0A"
 """The state of a listening socket in /proc/net/tcp."""
 SHOWN_MAX = 120
-"""The length to which command lines are cut in texts."""
+"""The length to which a command line is truncated in messages."""
 
 
 @frozen
 class Process:
-    """A process.  If ``pid`` is 0, only the user is known."""
+    """A local process.  If ``pid`` is 0, only the user that owns it is known."""
 
     pid: int
     command: str = ""
@@ -28,12 +31,12 @@ class Process:
 
     @property
     def is_stopped(self) -> bool:
-        """Whether a signal or a debugger has stopped it."""
+        """Whether the process is suspended by a signal or a debugger."""
         return self.state in ("T", "t")
 
     @property
     def is_node(self) -> bool:
-        """Whether it seems to be a node of uring."""
+        """Whether the command line looks like that of a uring node."""
         return "uring" in self.command
 
     @property
@@ -70,11 +73,12 @@ class Machine:
         return None
 
     def process(self, pid: int) -> Process | None:
-        """Return the process ``pid``, None if there is none that this user can see."""
+        """Return the process ``pid``, or None if it does not exist or this user cannot see it."""
         directory = self.proc / str(pid)
         try:
             words = (directory / "cmdline").read_bytes().split(b"\0")
-            # The name in parentheses may contain spaces and parentheses itself.
+            # The state follows the process name, which is in parentheses and may itself contain
+            # spaces and parentheses.
             state = (directory / "stat").read_text().rpartition(") ")[2][:1]
         except OSError:
             return None
@@ -82,8 +86,9 @@ class Machine:
         return Process(pid, "".join(each if each.isprintable() else "?" for each in command), state)
 
     def _owner(self, inode: str) -> Process | None:
-        """Return the process that has a socket open."""
-        for handle in iglob(f"{self.proc}/[0-9]*/fd/*"):  # skips directories of other users
+        """Return the process that has the socket with this inode open."""
+        # Glob skips other users' unreadable directories.
+        for handle in iglob(f"{self.proc}/[0-9]*/fd/*"):
             with suppress(OSError):
                 if os.readlink(handle) == f"socket:[{inode}]":
                     return self.process(int(Path(handle).parts[-3]))
@@ -98,7 +103,7 @@ def _table(path: Path) -> list[list[str]]:
 
 
 def is_here(host: str) -> bool:
-    """Tell whether ``host`` is an address of this machine.  Asks no name server."""
+    """Return whether ``host`` is an address of this machine, without doing a DNS lookup."""
     if host in ("localhost", socket.gethostname()):
         return True
     try:
@@ -111,9 +116,12 @@ def is_here(host: str) -> bool:
 
 
 def _serves(address: str, host: str) -> bool:
-    """Tell whether ``host`` leads to a socket at ``address``, written as in /proc/net/tcp."""
+    """Return whether a socket bound to ``address`` accepts connections to ``host``.
+
+    ``address`` is in the hexadecimal format of /proc/net/tcp.
+    """
     groups = [address[start : start + 8] for start in range(0, len(address), 8)]
-    # Each group of four bytes is a number in the byte order of this machine.
+    # /proc prints each group of four bytes as an integer in the machine's byte order.
     found = ip_address(b"".join(int(group, 16).to_bytes(4, "little") for group in groups))
     if found.is_unspecified:
         return True

@@ -1,4 +1,8 @@
-"""Findings about nodes that others refuse: wiped, of another cluster, not added, or not trusted."""
+"""Findings about nodes that their peers reject.
+
+A node is rejected if it is *wiped* (it restarted without its data), belongs to another cluster, has
+not been added as a member, or is not trusted.
+"""
 
 from __future__ import annotations
 
@@ -17,19 +21,19 @@ from uring.core.diagnosis.cluster_view import (
 from uring.core.diagnosis.findings import RENEW, Finding, Kind, replace_member
 
 _NOT_TRUSTED = frozenset({"secret", "certificate", "tls", "version"})
-"""Codes of problems with peers."""
+"""The codes of peer problems that mean that two nodes do not trust each other."""
 
 
 @define
 class RefusedNodes:
-    """The refusals that nodes report, combined."""
+    """Combines the rejected connections that all nodes report into findings."""
 
     view: ClusterView
     findings: list[Finding] = field(factory=list, init=False)
     wiped: dict[str, set[int]] = field(factory=dict, init=False)
-    """The members that have lost their data, by cluster."""
+    """The IDs of the members that have lost their data, by cluster ID."""
     founders: set[str] = field(factory=set, init=False)
-    """Addresses of wiped members that founded clusters of their own."""
+    """The addresses of wiped members that have bootstrapped a new cluster of their own."""
 
     def __attrs_post_init__(self) -> None:
         for cluster in self.view.clusters:
@@ -52,7 +56,7 @@ class RefusedNodes:
     # -- members of clusters ---------------------------------------------------------------------
 
     def _founder(self, cluster: Cluster, other: Cluster, result: ProbeResult) -> None:
-        """Report a member that came back without its data and with --bootstrap."""
+        """Report a member that restarted without its data and bootstrapped a new cluster."""
         member = cluster.members.get(result.id)
         if (
             member is None
@@ -81,7 +85,7 @@ class RefusedNodes:
         address: str,
         advice: list[str] | None = None,
     ) -> None:
-        """Report a member that runs at ``address`` without its data, once."""
+        """Report a member that runs at ``address`` without its data, unless already reported."""
         known = self.wiped.setdefault(cluster.id, set())
         if member.id in known:
             return
@@ -101,7 +105,7 @@ class RefusedNodes:
         self._add(Kind.WIPED, member.name, text, evidence, advice)
 
     def _refusal(self, cluster: Cluster, result: ProbeResult, problem: PeerProblem) -> None:
-        """Report a node that a member refuses, or that refuses the member."""
+        """Report a connection between a member and another node that either side rejected."""
         member = cluster.members.get(problem.node or 0)
         if problem.code == "instance" and problem.by == "here" and member is not None:
             why = f"node {result.id} refuses it: {problem.reason}"
@@ -114,7 +118,7 @@ class RefusedNodes:
     def _other_directory(
         self, cluster: Cluster, member: MemberView, address: str, reason: str, why: str
     ) -> None:
-        """Report a node at ``address`` that has a member's ID, and another data directory."""
+        """Report a node at ``address`` that has a member's ID but a different data directory."""
         if member.is_alive or (address != member.address and not member.is_gone):
             self._add(
                 Kind.ID_TAKEN,
@@ -144,7 +148,9 @@ class RefusedNodes:
         self._add(Kind.WRONG_CLUSTER, f"{first} and {second}", text, [evidence], advice)
 
     def _id_or_trust(self, result: ProbeResult, problem: PeerProblem) -> bool:
-        """Report two nodes with the same ID, or that do not trust each other."""
+        """Report duplicate node IDs or a lack of trust, and return whether ``problem``
+        was either.
+        """
         if problem.code == "id":
             self._add(
                 Kind.ID_TAKEN,
@@ -171,7 +177,7 @@ class RefusedNodes:
         return True
 
     def _removed(self, cluster: Cluster) -> None:
-        """Report nodes that have data of the cluster, and are not members."""
+        """Report nodes that have this cluster's data but are not members of it."""
         for result in cluster.results:
             if cluster.members and result.id not in cluster.members:
                 name = f"node {result.id} ({plain(result.address)})"
@@ -253,9 +259,10 @@ class RefusedNodes:
 
 
 def _is_in_place_of(result: ProbeResult, member: MemberView, cluster: Cluster) -> bool:
-    """Tell whether a node of another cluster runs where ``member`` belongs.
+    """Return whether a node of another cluster is running in place of ``member``.
 
-    Nodes of several clusters may have equal IDs, and equal addresses such as 127.0.0.1:8080.
+    Matching the ID and address is not enough, because unrelated clusters may use the same IDs and
+    the same addresses, such as 127.0.0.1:8080.
     """
     if all(member.location):
         return member.location == (result.status.get("host"), result.status.get("data_dir"))
