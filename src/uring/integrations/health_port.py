@@ -18,7 +18,7 @@ from uring.client.transport import json_text
 
 LOOPBACK = "127.0.0.1"
 LOOP_SECONDS = 5.0
-"""How long the client's event loop may be blocked before the worker no longer counts as alive."""
+"""How long the client's event loop can be blocked before the liveness probe fails."""
 POLL_SECONDS = 0.1
 CallInLoop: TypeAlias = Callable[[Callable[[], object]], None]
 
@@ -27,9 +27,10 @@ CallInLoop: TypeAlias = Callable[[Callable[[], object]], None]
 def serving_probes(
     host: str, port: int | None, health: Callable[[], Health], call_in_loop: CallInLoop
 ) -> Iterator[None]:
-    """Answer ``/readyz`` with ``health()`` and ``/livez``, unless ``port`` is None.
+    """Serve the ``/readyz`` and ``/livez`` probes during the block, unless ``port`` is None.
 
-    The server has threads of its own, so that it can report an event loop that is blocked.
+    ``/readyz`` reports the result of ``health()``.  The server runs in its own threads, so that it
+    can still respond when the client's event loop is blocked.
     """
     if port is None:
         yield
@@ -57,7 +58,11 @@ def serving_probes(
 
 
 def _liveness(call_in_loop: CallInLoop) -> Health:
-    """A restart does not end an outage of the cluster or the database, so neither is checked."""
+    """Check that the client's event loop is responsive.
+
+    The cluster and the database are deliberately not checked.  A failed liveness probe restarts the
+    worker, which would not fix an outage of either.
+    """
     has_run = Event()
     call_in_loop(has_run.set)
     is_alive = has_run.wait(LOOP_SECONDS)
@@ -79,7 +84,7 @@ class _Handler(BaseHTTPRequestHandler):
     timeout = 10
 
     def handle(self) -> None:
-        with suppress(ConnectionError):  # a probe with a short timeout has given up
+        with suppress(ConnectionError):  # The prober may have timed out and closed the connection.
             super().handle()
 
     def do_GET(self) -> None:
@@ -100,4 +105,5 @@ class _Handler(BaseHTTPRequestHandler):
         self.do_GET()
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-        """Probes arrive every few seconds, and would flood the log."""
+        """Disable request logging, because probes arrive every few seconds and would
+        flood the log."""

@@ -1,6 +1,7 @@
-"""Hands the calls of workers over to the test's own thread during ``uring_node.advance()``.
+"""Runs jobs in the test's own thread during ``uring_node.advance()``.
 
-Other threads could not see the data in the test's uncommitted transaction.
+Workers normally call jobs in other threads, whose database connections cannot see the data in the
+test's uncommitted transaction.
 """
 
 from __future__ import annotations
@@ -20,9 +21,11 @@ STOP_POLL_SECONDS = 0.005
 
 
 class InlineCalls:
-    """A context manager that stops its ``services`` at the end, after making their last calls.
+    """A queue of calls that worker threads submit, and that the test's thread runs.
 
-    If ``raises_in_test`` is True, the test gets the error of a call, and the worker sees a success.
+    On exit, this context manager stops its ``services``, and runs any calls that they still submit.
+    If ``raises_in_test`` is True, a call's exception is raised in the test, and the worker sees a
+    success.
     """
 
     def __init__(self, *, raises_in_test: bool = False) -> None:
@@ -42,7 +45,7 @@ class InlineCalls:
         return outcome.result()
 
     def call_next(self, timeout: float) -> None:
-        """Make the next call in this thread, if one arrives within ``timeout`` seconds."""
+        """Run the next queued call in this thread, if one arrives within ``timeout`` seconds."""
         try:
             call, outcome = self._calls.get(timeout=timeout)
         except Empty:
@@ -63,7 +66,8 @@ class InlineCalls:
             each.stop()
         while any(each._core._is_running for each in self.services):
             self.call_next(STOP_POLL_SECONDS)
-        # A service waits for its jobs, but not for a function that was passed as ``rate_limit``.
+        # A stopping service waits for its jobs, but not for a pending call of its ``rate_limit``
+        # function.  Refuse new calls and drain the queue, so that no worker thread stays blocked.
         with self._closing:
             self._is_closed = True
         while not self._calls.empty():

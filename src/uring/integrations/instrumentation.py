@@ -1,4 +1,4 @@
-"""Adds the adapter of a tracing SDK to a client."""
+"""Attaches tracers, the adapters for Sentry and OpenTelemetry, to a client."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from uring.client.errors import InvalidType
 from uring.client.jobs.tracing import Spans, Tracer, Tracers
 
 _process_tracers: Tracers = {}
-"""The tracers of all instrumented clients."""
+"""The tracers of all instrumented clients in this process, by name."""
 
 
 def context_of(client: Any) -> Context:
@@ -28,20 +28,27 @@ def add_tracer(context: Context, name: str, tracer: Tracer) -> None:
 
 
 def follow_instrumented_clients(context: Context) -> None:
-    """Let a client that the program cannot reach, such as Celery's, use the other clients' SDKs."""
+    """Make a client use the same tracers as the instrumented clients in this process.
+
+    This is for internal clients, such as the Celery integration's, which the application cannot
+    pass to ``instrument()``.
+    """
     context.tracers = _process_tracers
     _add_hook(context)
 
 
 def quietly(run: Any) -> AbstractContextManager[object]:
-    """Enclose a log message about an error that the job of ``run`` is about to raise."""
+    """Return a context manager in which log messages do not become Sentry events.
+
+    Use it to log an error that the job is about to raise, which would otherwise be reported twice.
+    """
     spans = _spans_of(run)
     return nullcontext() if spans is None else spans.quiet()
 
 
 def _add_hook(context: Context) -> None:
     if _in_spans not in context.job_hooks:
-        # As the outermost hook, it also covers the program's own hooks.
+        # Insert the hook first, so that the span also covers the application's own job hooks.
         context.job_hooks = [_in_spans, *context.job_hooks]
 
 

@@ -28,7 +28,7 @@ __all__ = ["instrument"]
 
 FLUSH_MS = 500
 _UNSAMPLED = trace.NonRecordingSpan(trace.SpanContext(1, 1, is_remote=False))
-"""The default sampler discards the children of this span."""
+"""An unsampled parent span.  The default sampler drops any span that is started under it."""
 
 
 def instrument(
@@ -57,10 +57,12 @@ class _Tracer:
         return dict(sorted(headers.items(), key=lambda header: header[0] == "baggage"))
 
     def start_span(self, attempt: Attempt, headers: Headers) -> _Span:
-        # The current context can belong to any request that has used the client.
+        # Start from an empty context, because the current one may have been inherited from an
+        # unrelated request that used the client.
         context = propagate.extract(headers, Context())
         links = []
-        # Continuing the trace of a recurring timer would make that trace endless.
+        # A recurring timer would extend the trace that set it forever.  Start a new trace for each
+        # attempt instead, and link it to the original one.
         if attempt.is_recurring:
             origin = trace.get_current_span(context).get_span_context()
             links = [trace.Link(origin)] if origin.is_valid else []
@@ -80,7 +82,8 @@ class _Tracer:
     def without_root_spans(self) -> AbstractContextManager[object]:
         if trace.get_current_span().is_recording():
             return nullcontext()
-        # Instrumentation libraries look for this key, whatever the sampler is.
+        # A custom sampler may ignore the unsampled parent.  This key makes instrumentation
+        # libraries skip their spans regardless of the sampler.
         suppressed = set_value("suppress_instrumentation", True)
         return _attached(trace.set_span_in_context(_UNSAMPLED, suppressed))
 
@@ -108,7 +111,8 @@ class _Span:
 
     def flush(self) -> None:
         provider = self._provider or trace.get_tracer_provider()
-        if hasattr(provider, "force_flush"):  # only the SDK's provider has it
+        # Only the SDK's provider has force_flush(); the API's default provider does not.
+        if hasattr(provider, "force_flush"):
             provider.force_flush(FLUSH_MS)
 
 

@@ -60,7 +60,8 @@ def instrument(client: BaseClient | Client, monitors: bool = False) -> None:
 class _Tracer:
     def __init__(self) -> None:
         self.has_monitors = False
-        # A job's thread can inherit the scopes of any request that has used the client.
+        # Capture the scopes at startup, and fork them for each job.  A job's thread could otherwise
+        # inherit the scopes of an unrelated request that used the client.
         self._isolation_scope = sentry_sdk.get_isolation_scope()
         self._current_scope = sentry_sdk.get_current_scope()
 
@@ -116,7 +117,8 @@ class _Span:
         isolation.span = None
         current.span = None
         links: list[SpanLink] = []
-        # Continuing the trace of a recurring timer would make that trace endless.
+        # A recurring timer would extend the trace that set it forever.  Start a new trace for each
+        # attempt instead, and link it to the original one.
         if attempt.is_recurring and (found := _TRACE_HEADER.match(headers.get("sentry-trace", ""))):
             links.append({"trace_id": found[1], "span_id": found[2]})
             isolation.set_tag("uring.set_in_trace", found[1])
@@ -152,7 +154,9 @@ class _Span:
     def report(self, error: BaseException) -> None:
         if any(each is error for each in self._captured):
             return
-        # Sentry drops an exception object that it has seen before, even in another attempt.
+        # Sentry marks the exceptions that it has captured, and ignores them afterwards.  Clear the
+        # mark, so that an exception object that is raised again in a later attempt is reported
+        # again.
         vars(error).pop("_handled_by_sentry", None)
         with self.activated():
             _capture(error)
@@ -186,7 +190,11 @@ def _drop_log_event(event: Event, hint: Hint) -> Event | None:
 
 
 class _Monitor:
-    """The check-in of an attempt.  It stays open while the run is snoozed or interrupted."""
+    """An attempt's check-in to a Sentry cron monitor.
+
+    If the run is snoozed or interrupted, the check-in stays in progress until the run is resumed
+    and finishes.
+    """
 
     def __init__(self, attempt: Attempt) -> None:
         self._slug = re.sub(r"[^\w-]+", "-", attempt.name.lower()).strip("-")[:SLUG_LENGTH]
@@ -194,7 +202,8 @@ class _Monitor:
         self._began = time.monotonic()
         options = sentry_sdk.get_client().options
         parts = (options.get("dsn"), options.get("environment"), attempt.run_id, attempt.failures)
-        self._id = uuid.uuid5(uuid.NAMESPACE_OID, repr(parts)).hex  # the same in all workers
+        # The ID is deterministic, so another worker that resumes the run uses the same check-in.
+        self._id = uuid.uuid5(uuid.NAMESPACE_OID, repr(parts)).hex
 
     def begin(self) -> None:
         capture_checkin(self._slug, self._id, "in_progress", None, self._config)
@@ -206,7 +215,10 @@ class _Monitor:
 
 
 def _monitor_config(timetable: Timetable) -> MonitorConfig | None:
-    """Return None for a timetable that needs seconds, which Sentry's monitors do not have."""
+    """Return the Sentry monitor settings for ``timetable``, or None if Sentry cannot express it.
+
+    Sentry's monitors have a resolution of one minute.
+    """
     schedule: Any
     if timetable.cron is not None and len(timetable.cron.split()) == 5:
         schedule = {"type": "crontab", "value": timetable.cron}

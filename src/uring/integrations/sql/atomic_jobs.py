@@ -1,7 +1,8 @@
-"""Calls a job in a database transaction that also records the run.
+"""Runs atomic jobs: a job's work and a row that records its run commit together.
 
-The call returns normally only if this attempt or an earlier one has committed the job's work, or if
-the job's timer was cancelled or replaced.
+If the run is retried after that commit, inserting the row again fails, and the job is skipped.  The
+call returns normally only if this attempt or an earlier one has committed the job's work, or if the
+job's timer was cancelled or replaced.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ ROW_SECONDS = 2.0
 """How often a job that is waiting for a row lock checks that it still holds its run."""
 RETRY_SECONDS = 0.05
 RETRY_SECONDS_MAX = 10.0
-"""The exponential backoff after a transaction was rolled back through no fault of the job."""
+"""The initial and maximum retry delay after a rollback that was not the job's fault."""
 
 
 class UnfinishedHooks(GiveUp):
@@ -50,7 +51,9 @@ class AtomicJob:
 
     @property
     def _key(self) -> str:
-        """The key that exists as long as the run can be retried."""
+        """The cluster key of the run's schedule or timer, which exists while a retry is
+        possible.
+        """
         run = self.run
         return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
 
@@ -59,7 +62,9 @@ class AtomicJob:
         return Fences(self.backend, self.connection)
 
     def call_once(self, job: Callable[[], object]) -> Any:
-        """Call ``job``, unless the run is committed or its timer was cancelled or replaced."""
+        """Call ``job``, unless the run has already committed or its timer was cancelled or
+        replaced.
+        """
         try:
             return self._call_once(job)
         except Superseded:
@@ -72,7 +77,10 @@ class AtomicJob:
             raise RolledBack(self.backend.context.runtime.uniform(longest / 2, longest)) from error
 
     def _is_innocent(self, error: Exception) -> bool:
-        """Return whether the job was called, but is not to blame for ``error``."""
+        """Return whether ``error`` is the database's fault rather than the job's.
+
+        That is the case for a deadlock, a serialization failure, or an outage during the commit.
+        """
         if isinstance(error, GiveUp | Snooze):
             return False
         return is_conflict(error) or (phase_of(self.run) == "committing" and is_outage(error))
@@ -120,8 +128,13 @@ class AtomicJob:
         timer.check_before_commit()
 
     def _skip(self, error: Exception) -> None:
-        """Raise unless a row proves that an earlier attempt has done all the work."""
-        # After the rollback, every isolation level sees the row of the other attempt.
+        """Handle an IntegrityError from inserting the run's row.
+
+        Normally, the error means that an earlier attempt has committed, so this attempt is skipped.
+        Raise if the run has no row after all, or if the earlier attempt's hooks did not complete.
+        """
+        # The transaction has been rolled back, so this query sees the earlier attempt's row at any
+        # isolation level.
         kind = self._fences.kind_of_run(self._key, self.run.id)
         if kind is None:
             error.args = (
@@ -135,15 +148,21 @@ class AtomicJob:
                 "failed or was interrupted, and cannot be retried; see the log of that attempt"
             ) from None
         self.backend.log.warning("%s is skipped: its effect is already committed", self.run.title)
-        # Otherwise, an attempt has died after its commit, and this one records the success.
+        # On a retry, the previous attempt crashed after its commit, before it could report its
+        # success.  The retry is therefore recorded as a success, not as skipped.
         if self.run.attempt == 1:
             mark_skipped(self.run)
 
     def _record_hooks(self, transaction: int | None) -> None:
-        """Mark the row until the job's hooks have returned."""
+        """Check that the run's row still exists, and track the job's ``on_commit`` hooks in it.
+
+        The row has the kind HOOKS until all hooks have returned, so that a retry can detect that
+        some of them never completed.
+        """
         fences = self._fences
         run = self.run
-        # After an error in raw SQL, PostgreSQL's COMMIT would silently roll back.
+        # If the job caught an error from raw SQL, PostgreSQL has aborted the transaction, and
+        # COMMIT would silently roll back.  This query detects that, and also an explicit rollback.
         if not fences.is_recorded(self._key, run.id, transaction):
             raise self.connection.TransactionError(
                 "the job has rolled back its own transaction; to recover from a database "
@@ -152,25 +171,31 @@ class AtomicJob:
         if self.connection.has_required_hooks():
             mark = partial(fences.mark_run, self._key, run.id, run.token)
             mark(HOOKS)
-            self.connection.on_commit(partial(mark, RUN))  # dropped if an earlier hook fails
+            # This hook runs last, and is skipped if one of the job's hooks fails.
+            self.connection.on_commit(partial(mark, RUN))
 
 
 def skip_superseded(backend: Backend, run: Run) -> None:
     backend.log.info("%s is skipped: it was cancelled or replaced", run.title)
     mark_skipped(run)
-    # Relay the change first, so that the run is not recorded as finished.
+    # Relay the cancellation or replacement before the worker releases the timer.  Otherwise the run
+    # would be recorded as finished.
     Outbox(backend).after_commit({timer_digest(run.name, str(run.timer)): run.name})
 
 
 def _call(job: Callable[[], object]) -> object:
-    """Raise in the cases that would otherwise look like a success, but commit none of the work."""
+    """Call ``job``, and raise if it seems to succeed although its work would not be committed.
+
+    This happens if the job calls ``sys.exit(0)``, or returns a coroutine or generator.
+    """
     try:
         result = job()
     except SystemExit as error:
         if error.code:
             raise
         raise SystemExit("the job has exited, so its transaction is rolled back") from error
-    if inspect.iscoroutine(result) or inspect.isgenerator(result):  # as from a decorator
+    # A decorator can hide an async function or generator from the checks at registration.
+    if inspect.iscoroutine(result) or inspect.isgenerator(result):
         result.close()
         raise TypeError("a job must be an ordinary function, without `async def` or `yield`")
     return result

@@ -39,7 +39,8 @@ def fenced_lock(
     if the lock and row are not acquired within ``wait`` seconds, and LockLost if the lock is lost.
     """
     wait = check_timeout("wait", wait)
-    # Otherwise the holder could wait for a pool whose connections all wait for the lock.
+    # Get the database connection before the lock.  Otherwise, the lock's holder could wait forever
+    # for a connection, because the threads waiting for the lock have used up the pool.
     connection.driver()
     deadline = monotonic() + (math.inf if wait is None else wait)
     left = wait
@@ -66,7 +67,10 @@ def fenced_lock(
 
 @contextmanager
 def _turn(backend: Backend, lock: L) -> Iterator[L]:
-    """Hold ``lock``, but ignore a loss that its release finds: the block has taken effect."""
+    """Hold ``lock`` during the block, and ignore a LockLost error from releasing it afterwards.
+
+    By then, the block has already taken effect, so the caller must not see a failure.
+    """
     has_ended = False
     try:
         with backend.entered(lock):

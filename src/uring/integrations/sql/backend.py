@@ -60,7 +60,7 @@ class Connection(ABC):
         """Close the connection, instead of keeping it or returning it to a pool."""
 
     def flush(self) -> None:  # noqa: B027
-        """Send the changes that an ORM has kept in memory."""
+        """Write the ORM's pending in-memory changes to the database."""
 
     def has_required_hooks(self) -> bool:
         """Return whether there is a pending commit hook whose failure would fail the job."""
@@ -75,13 +75,13 @@ class Backend(ABC):
 
     @property
     def title(self) -> str:
-        """The name of the database in messages."""
+        """The database's name, as shown in log and error messages."""
         return "the database"
 
     @property
     @abstractmethod
     def prefix(self) -> str:
-        """The prefix that this environment adds to names in the cluster."""
+        """The prefix that this environment (such as staging) adds to names in the cluster."""
 
     @property
     @abstractmethod

@@ -1,4 +1,4 @@
-"""Asks a database on behalf of callers that must continue while it is down or hangs."""
+"""Runs database queries with a timeout, for callers that must not hang with the database."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from typing import Any, TypeAlias, TypeVar
 
 T = TypeVar("T")
 WAIT_SECONDS = 3.0
-"""How long a caller waits for the database before it continues without an answer."""
+"""How long a caller waits for a query before it gets a TimeoutError."""
 IDLE_SECONDS = 10.0
-"""How long the thread and its connection are kept without a request."""
+"""How long the idle thread waits for a request before it closes its connection and exits."""
 _Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
 
 
 class BoundedCalls:
-    """Calls functions in one thread, so that callers share a connection and can stop waiting."""
+    """Runs queries in one background thread, so callers share a connection and can time out."""
 
     def __init__(self, release_connection: Callable[..., None]) -> None:
         self._release_connection = release_connection
@@ -28,9 +28,10 @@ class BoundedCalls:
         self._late: Any = None
 
     def call(self, function: Callable[[], T]) -> T:
-        """Return the result of ``function``, which only reads, or raise TimeoutError.
+        """Call ``function`` in the thread and return its result, or raise TimeoutError.
 
-        While an earlier call hangs, no new one is started, so that they cannot pile up.
+        ``function`` must be read-only, because it is retried once after an error.  While an earlier
+        call is still hanging, new calls fail immediately instead of piling up behind it.
         """
         if self._late is None or self._late.done():
             answer = self._wait_for(partial(self._call_with_retry, function))
@@ -41,7 +42,9 @@ class BoundedCalls:
         raise TimeoutError(f"no answer within {WAIT_SECONDS:g} s")
 
     def _wait_for(self, function: Callable[[], Any]) -> Any:
-        """Start ``function``, and return its future once it is done or the time is up."""
+        """Submit ``function``, wait up to ``WAIT_SECONDS``, and return its possibly
+        pending future.
+        """
         answer: Future[Any] = Future()
         with self._lock:
             self._requests.put((function, answer))
@@ -73,7 +76,8 @@ class BoundedCalls:
     def _call_with_retry(self, function: Callable[[], T]) -> T:
         try:
             return self._call_once(function)
-        except Exception:  # the connection may be older than a restart of the database
+        # The connection may be stale after a database restart, so retry with a new one.
+        except Exception:
             return self._call_once(function)
 
     def _call_once(self, function: Callable[[], T]) -> T:

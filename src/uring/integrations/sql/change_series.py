@@ -1,12 +1,14 @@
-"""The changes that one outbox row holds, and how a new change joins them.
+"""Merges successive changes to one timer into a single outbox row.
 
-A writer cannot know whether a waiting row has reached the cluster already.  So a change whose
-effect depends on that is appended to the row as a further step, and the relay skips the steps that
-it has a receipt for.
+A row holds a *series* of *steps*, and each step is one call of ``set`` or ``cancel``.  A
+transaction that finds an existing row cannot know whether that row has already reached the cluster.
+If the new change's effect depends on that, as with ``replace=False``, the change is appended as
+another step.  The relay then skips the steps that were already applied, according to their receipt
+(see ``outbox_fences.py``).
 
-The row's columns hold the *main* step, which is all that a relay of 0.5 applies.  Everything else
-is in an extra field of the record, which such a relay ignores.  A writer of 0.5 replaces the whole
-record, so it cannot leave any of this behind.
+For compatibility with release 0.5, the row's columns hold only the *main* step, which is all that a
+0.5 relay applies.  The other steps are in an extra JSON field of the record, which a 0.5 relay
+ignores.  A 0.5 writer replaces the whole record, so it never leaves stale steps behind.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ class Step(Stored, frozen=True):
     number: int = 0
 
     def timer(self) -> Record | None:
-        """Return the record, with its ``after`` delay measured from the commit."""
+        """Return the timer's record, shifted so that its ``after`` delay starts at the commit."""
         if self.record is None:
             return None
         due = min(self.record.due + max(0, (self.committed or 0) - self.called), TIME_MAX)
@@ -56,14 +58,16 @@ class _Envelope(Stored, frozen=True):
 @frozen
 class Series:
     id: str
-    """The ID of the change that has begun the series."""
+    """The ``change_id`` of the series' first change.  Appending a step does not change it."""
     steps: tuple[Step, ...]
 
     @classmethod
     def decode(
         cls, change_id: str, text: str | None, replaces: bool, called: int, committed: int | None
     ) -> Self | None:
-        """Return the series in a row's columns, or None if this release cannot decode it."""
+        """Build the series from a row's columns, or return None if this release cannot
+        decode it.
+        """
         if text is None:
             return cls(change_id, (Step(None, True, called, committed),))
         record = Record.decode(text)
@@ -76,7 +80,7 @@ class Series:
         return cls(extra.id, tuple(sorted(steps, key=lambda each: each.number)))
 
     def encode(self) -> str | None:
-        """Return the value of the column ``record``."""
+        """Return the value to store in the row's ``record`` column, or None for a cancellation."""
         main = self.main
         if main.record is None:
             return None
@@ -90,13 +94,17 @@ class Series:
 
     @property
     def main(self) -> Step:
-        """The step that would be left if "unless_waiting" meant ``replace=True``."""
+        """The step to store in the row's columns, which is the only one that a 0.5 relay applies.
+
+        This is the last ``set`` that can replace a timer (``replace=True`` or "unless_waiting"), or
+        else the first ``set``.  It is a cancellation only if the series contains no ``set``.
+        """
         sets = [each for each in self.steps if each.record is not None] or self.steps
         return next((each for each in reversed(sets) if each.replace), sets[0])
 
     @property
     def replaces(self) -> bool:
-        """The value of the column ``replaces``."""
+        """The value of the row's ``replaces`` column: whether any step can replace a timer."""
         return any(each.replace for each in self.steps)
 
     @property
@@ -104,20 +112,25 @@ class Series:
         return self.steps[-1].number
 
     def followed_by(self, newer: Series) -> Series:
-        """Append the only step of ``newer``, and drop the steps that cannot matter any more."""
+        """Append the single step of ``newer``, and drop the earlier steps that it makes
+        redundant.
+        """
         step = replace(newer.main, number=self.last_number + 1)
         if step.record is None:
             return newer
         if step.replace is True:
             kept = [each for each in self.steps if each.record is None]
         else:
-            # The first step of a kind wins over the later ones, unless it was relayed already.
+            # Among steps with the same ``replace`` option, the first one wins, unless it has
+            # already been relayed.  Keep that step and the new one, and drop the ones in between.
             repeated = [each for each in self.steps if each.replace == step.replace][1:]
             kept = [each for each in self.steps if each not in repeated]
         return Series(self.id, (*kept, step)) if kept else newer
 
     def as_change(self, name: str, relayed: int = -1) -> TimerChange | None:
-        """Combine the steps after the number ``relayed``, or return None if there are none."""
+        """Combine the steps numbered above ``relayed`` into one change, or return None if
+        none are.
+        """
         steps = [each for each in self.steps if each.number > relayed]
         if not steps:
             return None
@@ -131,7 +144,7 @@ class Series:
 
 @frozen
 class _Combined(TimerChange):
-    """Several changes in one transaction, so that no run can start between them."""
+    """Several steps applied in one cluster transaction, so that no run can start between them."""
 
     later: Sequence[TimerChange] = ()
 

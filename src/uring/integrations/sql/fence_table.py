@@ -1,9 +1,11 @@
 """The fence table, which stores the fencing token of each lock, and a row for each committed run.
 
-Normally, a lock's row shows that the holder's token is at least as new as the last committed one.
-The row cannot show this if it was deleted, or if its token came from a previous cluster.  uring
-then locks the row, and asks the cluster whether the lock is still held.  It is therefore safe to
-delete rows, and to switch to a new cluster without resetting the table.
+Normally, a lock's row is enough to prove that the holder's token is at least as new as the last
+committed one.  The row cannot prove this if it was deleted, or if its token came from a previous
+cluster.  In that case, uring locks the row and asks the cluster whether the lock is still held.  It
+is therefore safe to delete rows, and to switch to a new cluster without resetting the table.
+
+This SQL table is unrelated to the outbox's fence keys, which are stored in the cluster.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ HOOKS = "hook"
 row keeps the same digest when its kind changes.
 """
 KEEP_DAYS = 7
-"""The default age at which rows are deleted."""
+"""The default number of days after which a row is deleted."""
 DELETED_AT_ONCE = 100
 """Each insert also deletes up to this many old rows of its kind, so no cleanup job is needed."""
 CLEAN_UP_SECONDS = 0.05
@@ -116,7 +118,9 @@ class Fences:
             update = "DO UPDATE SET token = excluded.token, used = excluded.used"
             self._insert(LOCK, lock.name, "", lock.token, f"ON CONFLICT (digest, run) {update}")
             confirm(self.backend, lock)
-            if self._has_old_locks():  # or each test that captures commit hooks would see one more
+            # Check first instead of always registering the cleanup hook.  Otherwise, users' tests
+            # that capture ``on_commit`` hooks would always see an extra one.
+            if self._has_old_locks():
                 self._clean_up_later(LOCK)
         require_held(lock)
 
@@ -132,9 +136,11 @@ class Fences:
         return int(rows[0][0]) if rows else None
 
     def is_recorded(self, key: str, run_id: str, transaction: int | None) -> bool:
-        """Return whether the row that :meth:`record_run` has inserted still exists.
+        """Return whether the row inserted by :meth:`record_run` still exists (was not rolled back).
 
-        At the isolation level SERIALIZABLE, jobs that read the table would abort each other.
+        On PostgreSQL, an unchanged transaction ID proves this without reading the table.  That
+        matters at the SERIALIZABLE isolation level, where concurrent jobs that read the table would
+        cause each other's serialization failures.
         """
         if transaction is not None:
             [(current,)] = self.connection.execute(f"SELECT {_TRANSACTION}")
@@ -149,7 +155,12 @@ class Fences:
         return rows[0][0] if rows else None
 
     def mark_run(self, key: str, run_id: str, token: int, kind: str) -> None:
-        """Set the kind of the run's row.  Unlike an UPDATE, an upsert does not count as a read."""
+        """Set the ``kind`` column of the run's row.
+
+        This uses an upsert because an UPDATE has to search the table.  At the SERIALIZABLE
+        isolation level, that search counts as a read, and can make concurrent jobs fail to
+        serialize.
+        """
         update = f"ON CONFLICT (digest, run) DO UPDATE SET kind = '{kind}'"
         self._insert(RUN, key, run_id, token, update)
 
@@ -170,12 +181,19 @@ class Fences:
         return bool(self.connection.execute(f"{select} ORDER BY used LIMIT 1"))
 
     def _clean_up_later(self, *kinds: str) -> None:
-        """Delete old rows after the commit, so the transaction touches no rows of other names."""
+        """Schedule the deletion of old rows for after the commit.
+
+        Deleting them now would make the caller's transaction lock the rows of unrelated locks and
+        jobs.
+        """
         self.connection.on_commit(partial(_clean_up, self.backend, kinds))
 
 
 def _day(backend: Backend, days_ago: int = 0) -> str:
-    """Return a date as a literal, because the drivers disagree about the type of a parameter."""
+    """Return the date ``days_ago`` days ago as an SQL literal.
+
+    A bound parameter would not work, because database drivers expect different types for dates.
+    """
     today = datetime.fromtimestamp(backend.context.runtime.wall_time(), UTC).date()
     return f"'{today - timedelta(days_ago)}'"
 
@@ -184,7 +202,7 @@ def _clean_up(backend: Backend, kinds: tuple[str, ...]) -> None:
     try:
         _delete_old_rows(backend, kinds)
     except (RowBusy, UringError):
-        pass  # the next new row tries again
+        pass  # Cleanup is best effort, and the next insert tries again.
     except Exception as error:
         if not is_conflict(error):
             raise
@@ -194,7 +212,8 @@ def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
     is_old = f"used < {_day(backend, backend.keep_days)}"
     with backend.connect() as connection:
         table = connection.fence_table
-        # The order makes PostgreSQL use the index, even if its statistics promise many old rows.
+        # ORDER BY forces PostgreSQL to use the index.  Without it, the planner scans the whole
+        # table if its statistics suggest that many rows are old.
         oldest = (
             f"SELECT * FROM (SELECT id, run, \"key\", digest FROM {table} WHERE kind = '{kind}' "
             f"AND {is_old} ORDER BY used LIMIT {DELETED_AT_ONCE}) AS old_{kind}"
@@ -207,7 +226,8 @@ def _delete_old_rows(backend: Backend, kinds: tuple[str, ...]) -> None:
         )
     if not found:
         return
-    # The last run of a schedule or timer may have been interrupted, and wait for its retry.
+    # Keep the most recent row of each schedule or timer that still exists.  That run may have been
+    # interrupted after its commit, and without the row, its retry would do the work twice.
     needed = {
         number
         for number, run_id, key, has_newer in found

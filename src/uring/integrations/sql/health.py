@@ -1,4 +1,4 @@
-"""Checks whether a database can record runs and changes, and whether they are relayed."""
+"""Checks that uring's tables in a database are writable, and that its outbox is not stuck."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ def database_problems(
     outboxes: Sequence[Outbox],
     call: Callable[[Callable[[], list[str]]], list[str]],
 ) -> list[str]:
-    """``call`` runs the check, and raises an exception if the database takes too long."""
+    """Return a description of each problem with the database, or an empty list if it is healthy.
+
+    :param call: Runs the check with a timeout, and raises if the database takes too long.
+    """
     try:
         return call(partial(_inspect, backend, outboxes))
     except Exception as error:

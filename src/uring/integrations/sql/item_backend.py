@@ -1,7 +1,7 @@
-"""Directs the outbox's SQL to the table for items.
+"""Makes the outbox code use the outbox table for assignment items instead of the one for timers.
 
-Changes of items follow the same rules as those of timers, and their table has the same columns.
-It is a separate table because a relay of 0.5 would take its rows for timers.
+Item changes follow the same rules as timer changes, and both tables have the same columns.  Items
+need their own table because a relay from release 0.5 would mistake their rows for timers.
 """
 
 from __future__ import annotations
@@ -20,17 +20,20 @@ ITEM_OUTBOX = "uring_item_outbox"
 
 
 def outbox_name(assignments: str) -> str:
-    """Return the name of a set of items in outbox rows.  No timer set has a slash in its name."""
+    """Return the name that identifies the assignment set ``assignments`` in outbox rows.
+
+    The name contains a slash, so it cannot collide with the name of a timer set.
+    """
     return PREFIX + assignments
 
 
 def item_set_name(name: str) -> str | None:
-    """Undo :func:`outbox_name`, or return None for the name of a timer set."""
+    """Reverse :func:`outbox_name`, or return None if ``name`` belongs to a timer set."""
     return name.removeprefix(PREFIX) if name.startswith(PREFIX) else None
 
 
 def for_items(connection: Connection) -> Connection:
-    """Point ``connection`` to the table for items, in the schema of the one for timers."""
+    """Make ``connection`` use the item outbox table, in the same schema as the timer outbox."""
     schema, dot, _ = connection.outbox_table.rpartition(".")
     connection.outbox_table = schema + dot + ITEM_OUTBOX
     return connection
@@ -38,7 +41,7 @@ def for_items(connection: Connection) -> Connection:
 
 @define(unsafe_hash=True)
 class ItemBackend(Backend):
-    """The same database as ``inner``, with the table for items as its outbox."""
+    """A wrapper around the backend ``inner`` whose connections use the item outbox table."""
 
     inner: Backend
 

@@ -1,7 +1,8 @@
-"""Builds the outbox rows for ``add`` and ``remove``, and applies such rows to the cluster.
+"""Builds the outbox rows for adding and removing items, and applies those rows to the cluster.
 
-A row describes an item as a timer whose data is the item's stored value, so that rows are merged,
-ordered and receipted by the same code.  The timer's other fields mean nothing.
+Each row represents its item as a timer whose ``data`` is the item's stored value.  This lets items
+reuse the timers' code for merging, ordering and deduplicating rows.  The other timer fields are
+placeholders.
 """
 
 from __future__ import annotations
@@ -27,11 +28,14 @@ from uring.integrations.sql.outbox_table import Row, timer_digest
 
 _NO_TIMETABLE = Timetable(None, None, "UTC")
 _BATCH_ITEMS = OPERATIONS_MAX // 3
-"""A change has up to three operations, and as many comparisons."""
+"""The most items per cluster transaction.  Each needs up to three operations and comparisons."""
 
 
 def rows_to_add(assignments: Any, name: str, data: Any) -> list[Row]:
-    """``assignments`` is an Assignments object from the blocking or asyncio client."""
+    """Return the outbox rows that add the item ``name`` to a set.
+
+    ``assignments`` is an Assignments object from the blocking or asyncio client.
+    """
     core = core_of(assignments)
     return [_row(core, name, encode_item(core._data_type.to_json(data)))]
 
@@ -63,7 +67,7 @@ def _row(core: Any, name: str, value: str | None) -> Row:
 async def change_items(
     calls: KeyCalls, keys: Keys, changes: Sequence[TimerChange]
 ) -> list[Changed]:
-    """Apply changes to distinct items, each only if its conditions hold."""
+    """Apply each change whose conditions hold.  Each change must be for a different item."""
     results: dict[str, Changed] = {}
     queue = deque(changes)
     while queue:
@@ -85,7 +89,12 @@ def _take_batch(queue: deque[TimerChange]) -> list[TimerChange]:
 
 
 async def _apply(calls: KeyCalls, keys: Keys, batch: Sequence[TimerChange]) -> dict[str, Changed]:
-    """The first try assumes that the added items are new.  If it fails, it reads the keys."""
+    """Apply ``batch`` in one cluster transaction, and return the result for each item by name.
+
+    To save a round trip, the first try assumes that the added items do not exist yet.  If the
+    transaction fails, it returns the current keys, and is retried without the changes whose
+    conditions do not hold.
+    """
     tries = calls._tries(f"the item {batch[0].name!r}")
     results = {each.name: Changed(False, False, None, None) for each in batch}
     found: dict[str, Item] = {}
@@ -119,7 +128,8 @@ def _comparisons(
 def _writes(keys: Keys, change: TimerChange, found: Mapping[str, Item]) -> list[dict[str, Any]]:
     key = keys.item(change.name)
     value = _value(change)
-    if key in found and found[key].value == value:  # a write would restart the item's work
+    # Do not rewrite an unchanged item, because any write restarts the item's handler.
+    if key in found and found[key].value == value:
         return [*change.also]
     write = delete_op(key) if value is None else put_op(key, value)
     return [write, delete_op(keys.error(change.name)), *change.also]

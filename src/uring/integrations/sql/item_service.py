@@ -1,4 +1,4 @@
-"""Serves a set of items in the background, and starts and stops together with the jobs."""
+"""Runs the handler of an assignment set in the background, as part of an integration's worker."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def check_item_handler(function: Callable[..., object], options: ItemHandlerOpti
 
 
 class ItemService(BackgroundWorker):
-    """Like ``Assignments.start``, but it can be stopped from any thread."""
+    """Runs an item handler like ``Assignments.start``, but can be stopped from any thread."""
 
     def __init__(self, backend: Backend, make_assignments: Callable[[], Any]) -> None:
         self._assignments = core_of(make_assignments())

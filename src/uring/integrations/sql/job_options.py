@@ -58,7 +58,10 @@ def check_limits(runtime: Runtime, given: HandlerOptions) -> None:
 
 
 def with_limit_caller(given: HandlerOptions, caller: Callable[..., object]) -> dict[str, Any]:
-    """Return the options, but with ``caller(function, key)`` in place of a rate limit function."""
+    """Return a copy of the options in which a ``rate_limit`` function is called through ``caller``.
+
+    The worker then calls ``caller(function, key)`` instead of ``function(key)``.
+    """
     function = given.get("rate_limit")
     return {**given, "rate_limit": partial(caller, function)} if callable(function) else {**given}
 

@@ -1,6 +1,20 @@
-"""The transactional outbox for timer changes, as used by the framework integrations.
+"""The transactional outbox, which makes timer changes part of a database transaction.
 
-With an ``ItemBackend``, the same code relays changes of items.
+``set`` and ``cancel`` only write a row to the outbox table, so a rollback undoes them.  The outbox
+modules use these terms:
+
+- To *relay* a committed row is to apply it to the cluster and then delete it.  The committing
+  process tries this first, right after its commit.
+- The *sweeper* is a background loop that relays the rows left over after a crash or an outage.
+- A *digest* is the hash of a timer's set and name.  It is the row's key, so each timer has at most
+  one row.
+- A *series* is the list of changes that have been merged into one row.
+- A *claim* reserves a row for one relay for a few seconds, to avoid duplicate work.
+- A *fence* is a key in the cluster that a relay checks and rewrites with each change, so that a
+  slow relay cannot overwrite a newer change.
+- A *receipt* is an entry in a fence that marks a row as applied, so that it is not applied twice.
+
+With an ``ItemBackend``, the same code relays changes to assignment items.
 """
 
 from __future__ import annotations
@@ -39,9 +53,9 @@ from uring.utils.batching import batched
 
 T = TypeVar("T")
 ANSWER_SECONDS = 0.3
-"""How long a commit waits for the cluster before leaving its rows to the background relay."""
+"""The timeout for each cluster request after a commit.  On timeout, the sweeper takes over."""
 RELAY_SECONDS = 0.5
-"""How long a commit keeps relaying before it leaves the other rows to the background relay."""
+"""The total time to spend relaying after a commit.  The sweeper relays any remaining rows."""
 BUSY_SECONDS = 0.1
 """How long to wait for SQLite's write lock after a commit.  The job of the timer that was just set
 may already be holding that lock.
@@ -50,12 +64,17 @@ _POLL_SECONDS = 0.05
 
 
 def sets_by_digest(rows: Iterable[Row]) -> dict[str, str]:
-    """Return what a commit hook must keep of ``rows``: their digests and their timer sets."""
+    """Map each row's digest to the name of its timer set, which is all that a commit hook needs."""
     return {row.digest: row.set_name for row in rows}
 
 
 def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
-    """Sorted digests would be slower, because a batch would then share only a few fences."""
+    """Split the digests into batches that each belong to a single timer set.
+
+    The digests are deliberately not sorted.  A digest's first byte selects its fence key, and a
+    cluster transaction can apply only one row per fence key, so sorted batches would need more
+    transactions.
+    """
     grouped = defaultdict(list)
     for digest, timers in sets.items():
         grouped[timers].append(digest)
@@ -96,7 +115,7 @@ class Outbox:
             backend.wait(sweeper.start())
 
     def _relay_quickly(self, sweeper: Sweeper, sets: Mapping[str, str]) -> bool:
-        """Return whether the rows are gone."""
+        """Relay the rows within a short time limit, and return whether all have left the outbox."""
         context = self.backend.context
         is_test = endpoint_override.is_active()
         relay = Relay(
@@ -120,13 +139,15 @@ class Outbox:
         self, sweeper: Sweeper, relay: Relay, timers: str, digests: Collection[str], now: int
     ) -> bool:
         if sweeper.unreachable:
-            relay.table.claim(digests, now)  # an outage must not lengthen the timers' delays
+            # Leave the rows to the sweeper, but store their commit time now.  ``after`` delays
+            # start at that time, so the outage does not make the timers late.
+            relay.table.claim(digests, now)
             return False
         expected = relay.deleted + len(digests)
         try:
             relay.claim_and_relay(timers, digests, now)
         except DiskFull:
-            return False  # the sweeper reports it
+            return False  # The sweeper retries, and reports that the cluster is full.
         except (UringError, TimeoutError) as error:
             if isinstance(error, UringError) and not is_cluster_outage(error):
                 raise
@@ -143,7 +164,8 @@ class Outbox:
         async def ask() -> T:
             transport = context.transport
             calls = KeyCalls(transport, transport.limits._replace(wait_for_ready=False))
-            if endpoint_override.is_active():  # a test must not depend on the speed of its machine
+            # Tests get no short timeout, so that they do not fail on a slow machine.
+            if endpoint_override.is_active():
                 return await request(calls)
             return await context.runtime.timeout(ANSWER_SECONDS, request(calls))
 
@@ -174,7 +196,8 @@ class Outbox:
                     relay.relay(timers, claims)
             if relay.undecodable:
                 raise Unavailable(undecodable(relay.undecodable[0]))
-            # A change that was appended to a row after it was applied is newer than this call.
+            # Stop waiting for a row that has changed since it was applied here.  That change was
+            # made after this call began, so the caller does not need it to be flushed.
             applied = {row.digest: row.change_id for row in relay.applied}
             waiting = {
                 row.digest: row.series_id
@@ -201,9 +224,12 @@ class Outbox:
             self.flush(digest for digest, name in names.items() if name.startswith(prefix))
 
     def supersede(self, timers: str, rows: Collection[Row], access: Access) -> None:
-        """Ensure that no older outbox row can undo changes that are about to bypass the outbox.
+        """Prepare for changes that bypass the outbox, so that no older outbox row can undo them.
 
-        ``rows`` describe these changes, and ``access`` is the result of :meth:`access`.
+        This relays the timers' pending rows, and invalidates any relay that is still in flight.
+
+        :param rows: The changes that are about to be sent directly to the cluster.
+        :param access: The result of :meth:`access`.
         """
         digests = [row.digest for row in rows]
         if access is Access.READ_ONLY and (waiting := self._table.read(digests)):
@@ -220,7 +246,10 @@ class Outbox:
             self._overwrite_waiting_rows(rows)
 
     def _overwrite_waiting_rows(self, cancellations: Collection[Row]) -> None:
-        """Let cancellations replace the rows that a full cluster does not accept."""
+        """Replace pending rows with ``cancellations``, when the cluster is too full to relay them.
+
+        Otherwise, those rows would recreate the cancelled timers once the cluster has space again.
+        """
         backend = self.backend
         waiting = {row.digest for row in self._table.read([it.digest for it in cancellations])}
         rows = [row for row in cancellations if row.digest in waiting]
@@ -242,9 +271,9 @@ class Outbox:
         return self._table.backlog()
 
     async def start_relay(self, *, is_used: bool = True) -> None:
-        """Start relaying leftover rows.  Runs until :meth:`stop_relay` or ``client.close()``.
+        """Start the sweeper, which runs until :meth:`stop_relay` or ``client.close()`` is called.
 
-        :param is_used: False if the program may not be using this database for timers at all.
+        :param is_used: False if the program might not use this database for timers at all.
         """
         await (await Sweeper.of(self.backend)).start(permanent=True, is_used=is_used)
 

@@ -1,8 +1,12 @@
-"""The fence keys of a timer set, which keep relayed changes in order and hold their receipts.
+"""Fence keys, which keep relayed changes in order and prevent duplicates.
 
-A relay stores a receipt in the same transaction as the change.  The receipt stays for as long as
-the change's row exists, so the change is not applied again, even if its timer has finished.  The
-next relay that writes to the fence drops the receipts whose rows are gone.
+A *fence* is one of 64 keys that each timer set has in the cluster.  A relay applies an outbox row
+only if the timer's fence is unchanged since before the row was read.
+
+The same transaction stores a *receipt* in the fence, which marks the row as applied.  The receipt
+stays as long as the row exists.  So if a relay crashes before it deletes the row, the change is not
+applied again, even if the timer has finished by then.  The next relay that writes to the fence
+drops the receipts of deleted rows.
 """
 
 from __future__ import annotations
@@ -25,13 +29,18 @@ Keys: TypeAlias = timers.Keys | assignments.Keys
 FENCES = 64
 """The number of fence keys per timer set.  This must not change between releases."""
 RECEIPTS_MAX = 100
-"""The number of receipts in one fence key."""
+"""The maximum number of receipts in one fence key."""
 FOREIGN_RECEIPT_MS = 7 * 86_400_000
-"""How long a relay keeps the receipts of other databases, whose rows it cannot see."""
+"""How long to keep receipts written for another database's outbox, in milliseconds.
+
+A relay cannot see whether those rows still exist, so their receipts expire by age instead.
+"""
 
 
 class Receipt(Stored, frozen=True, array_like=True):
-    """The proof that a row's series of changes was applied up to the step ``number``."""
+    """A record that an outbox row's changes have been applied, up to and including step
+    ``number``.
+    """
 
     digest: str
     series: str
@@ -54,28 +63,38 @@ class _Value(Stored, frozen=True):
 class Fence:
     key: str
     is_unchanged: tuple[dict[str, Any], ...]
-    """The conditions that nobody else has written to the key since."""
+    """Transaction conditions that fail if another process has written to the key in the
+    meantime."""
     receipts: tuple[Receipt, ...] = ()
     continues: bool = False
-    """Whether its last writer may apply more rows without reading them again."""
+    """Whether the relay that last wrote the key may go on to apply rows that it has
+    already read."""
 
     @classmethod
     def of(cls, key: str, item: Item | None) -> Self:
         if item is None:
             return cls(key, (compare(key, "revision", 0),))
-        value = _Value.of(item) or _Value((), continues=True)  # 0.5 stores only a token
+        # Release 0.5 stores only a token in the key, without receipts.
+        value = _Value.of(item) or _Value((), continues=True)
         is_unchanged = compare(key, "revision", item.revision)
         return cls(key, (is_unchanged,), value.receipts, value.continues)
 
     def unrelayed(self, row: Row) -> TimerChange | None:
-        """Return the part of ``row`` that has no receipt.  None if there is none to decode."""
+        """Return the steps of ``row`` that have not been applied yet, combined into one change.
+
+        Returns None if the receipts cover all steps, or if the row cannot be decoded.
+        """
         numbers = [each.number for each in self.receipts if each.is_for(row)]
         return row.as_change(relayed=max(numbers, default=-1))
 
     def adding(self, new: Receipt, rows: Mapping[str, Row], continues: bool) -> Fence | None:
-        """Return the fence with a further receipt, or None if there is no room for it.
+        """Return a copy of the fence with the receipt ``new`` added, or None if the fence is full.
 
-        ``rows`` are the rows with the receipts' digests, and must have been read after the fence.
+        Receipts whose rows are not in ``rows`` are dropped, except for recent ones from other
+        databases.
+
+        :param rows: The outbox rows that the receipts refer to, by digest.  They must have been
+            read after the fence, or a receipt that is still needed could be dropped.
         """
         needed = []
         foreign = []
@@ -95,12 +114,15 @@ class Fence:
         return put_op(self.key, _Value(self.receipts, self.continues).encode())
 
     def interrupt(self) -> dict[str, Any]:
-        """Return an operation that rejects all relays in progress, and keeps the receipts."""
+        """Return an operation that rewrites the key with the same receipts.
+
+        This changes the fence, so the cluster rejects any relay that read it earlier.
+        """
         return evolve(self, continues=False).store()
 
 
 def keys_of(name: str) -> Keys:
-    """Return the keys of the set of timers or items that has this name in outbox rows."""
+    """Return the key layout for the timer set or assignment set that outbox rows call ``name``."""
     items = item_set_name(name)
     return timers.Keys(name) if items is None else assignments.Keys(items)
 
@@ -119,10 +141,11 @@ async def read_fences(keys: Keys, wanted: Collection[str], calls: KeyCalls) -> d
 
 
 async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCalls) -> None:
-    """Ensure that these timers' fence keys change, so that any relay in progress is rejected.
+    """Rewrite these timers' fence keys, so that the cluster rejects any relay still in flight.
 
-    Call this before changing a timer directly.  A relay of 0.5 neither reads nor writes receipts,
-    so a row that has left the outbox could otherwise be applied once more.
+    Call this before changing a timer directly, without the outbox.  Relays from release 0.5 neither
+    read nor write receipts, so a slow relay could otherwise reapply a row that has already left the
+    outbox, and undo the direct change.
     """
     wanted = sorted({fence_key(keys, digest) for digest in digests})
     fences = list((await read_fences(keys, wanted, calls)).values())
@@ -131,7 +154,9 @@ async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCall
         if (await each.txn(conditions, [fence.interrupt() for fence in fences])).succeeded:
             return
         current = await read_fences(keys, [fence.key for fence in fences], each)
-        # Another writer has done the work, unless it is a relay that has more rows to apply.
+        # A fence that another process has just changed already rejects older relays.  Retry only
+        # the unchanged fences, and those whose last writer may still apply rows that it read
+        # earlier.
         fences = [it for it in current.values() if it in fences or it.continues]
         if not fences:
             return

@@ -1,4 +1,4 @@
-"""The fences that this process has written last, so that its next relay need not read them."""
+"""Caches the fence keys that this process wrote, which saves its next relay a cluster read."""
 
 from __future__ import annotations
 
@@ -11,13 +11,15 @@ from uring.integrations.sql.outbox_fences import Fence
 
 FENCES_MAX = 1024
 CONFIRMATIONS = 8
-"""How many fences in a row must be found unchanged before they are relied on again."""
+"""How many consecutive reads must match the cache before it is used again after a mismatch."""
 
 
 class KnownFences:
-    """An outdated fence is safe to use, because the cluster rejects the change.
+    """A cache of the fence keys that this process wrote most recently.
 
-    That costs more than a read, so nothing is recalled while other processes write the fences too.
+    A stale entry is safe, because the cluster rejects a change that is based on it.  However, that
+    costs more than reading the key would have, so the cache is bypassed while other processes are
+    writing to the same fences.
     """
 
     def __init__(self) -> None:
@@ -25,20 +27,23 @@ class KnownFences:
         self._missing_confirmations = 0
 
     def remember(self, fence: Fence, revision: int) -> None:
-        """Note that ``fence`` was stored at ``revision``."""
+        """Cache ``fence``, which this process has just written at ``revision``."""
         if len(self._fences) >= FENCES_MAX:
             self._fences.clear()
-        # An interruption keeps the value, and a restored cluster can repeat a revision.
+        # Compare both the revision and the value.  ``Fence.interrupt`` can rewrite the key with the
+        # same value, and a cluster restored from a backup can reuse a revision.
         conditions = (compare(fence.key, "revision", revision), *fence.is_unchanged)
         self._fences[fence.key] = evolve(fence, is_unchanged=conditions)
 
     def recall(self, keys: Collection[str]) -> dict[str, Fence] | None:
-        """Return these fences, or None if they have to be read."""
+        """Return the cached fences for ``keys``, or None if they must be read from the cluster."""
         found = {key: fence for key in keys if (fence := self._fences.get(key)) is not None}
         return found if len(found) == len(keys) and self._missing_confirmations <= 0 else None
 
     def check(self, current: Iterable[Fence]) -> None:
-        """Learn from fences that were just read whether other processes write to them."""
+        """Compare freshly read fences with the cache, to detect whether other processes
+        write them.
+        """
         for fence in current:
             if (known := self._fences.pop(fence.key, None)) is None:
                 continue

@@ -1,4 +1,4 @@
-"""Reports an outbox that makes no progress, in the log, in ``health()`` and to the doctor."""
+"""Reports a stuck or failing outbox in the log, in ``health()`` and to ``uring doctor``."""
 
 from __future__ import annotations
 
@@ -11,17 +11,20 @@ from uring.integrations.sql.row_locks import RowBusy
 WARNING_SECONDS = 60.0
 """The minimum interval between warnings that rows cannot be relayed."""
 GRACE_SECONDS = 5.0
-"""How long a fault must last before it makes the process unhealthy."""
+"""How long a problem must persist before the process is reported as unhealthy."""
 STUCK_SECONDS = 10
-"""The age at which a row that nobody relays is a fault."""
+"""How long a row can wait in the outbox before the outbox is reported as stuck."""
 
 
 class OutboxProblems:
-    """The faults that one sweeper has seen."""
+    """Tracks and reports the problems that one sweeper (background relay) runs into."""
 
     def __init__(self, table: OutboxTable) -> None:
         self.is_used = False
-        """Whether the database is known to be used for timers.  If not, faults are only logged."""
+        """Whether the database is known to be used for timers.
+
+        If False, failed sweeps are logged, but do not make the process unhealthy.
+        """
         self._table = table
         self._backend = table.backend
         subject = f"the outbox of {table.backend.title}"
@@ -50,7 +53,7 @@ class OutboxProblems:
         self._warn("row", undecodable(row))
 
     def check_backlog(self) -> None:
-        """Report the oldest row if it is stuck.  Call this when a sweep has removed nothing."""
+        """Report the oldest row if it is stuck.  Call this after a sweep that deleted no rows."""
         row = self._table.oldest(STUCK_SECONDS)
         if row is None:
             self._stuck.resolve()

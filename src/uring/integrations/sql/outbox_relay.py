@@ -1,9 +1,11 @@
-"""Applies outbox rows to the cluster, each only once, and never an older one after a newer one.
+"""Relays outbox rows: applies each one to the cluster once and in order, and then deletes it.
 
-Each timer maps to one of its set's 64 fence keys.  A relay reads or recalls the fence key first,
-and reads the outbox row second.  It then applies the change only if the fence key is unchanged, and
-writes a receipt to that key in the same transaction.  If a relay with a newer row commits first,
-the slower relay is therefore rejected, and has to reread the row.
+Several processes can relay the same timer's row concurrently.  To keep an older change from
+overwriting a newer one, each timer maps to one of its set's 64 *fence* keys in the cluster.  A
+relay first reads the fence key (or takes it from a cache), and then reads the outbox row.  It
+applies the change only if the fence key is unchanged, and writes a receipt to that key in the same
+transaction.  So if a relay with a newer row commits first, the slower relay is rejected, and has to
+reread the row.
 
 The timer's own key cannot serve as the fence, because it is deleted when the timer finishes or is
 cancelled.  No database lock is held during requests to the cluster.
@@ -58,12 +60,17 @@ def by_set(claims: Iterable[Claim]) -> dict[str, list[Claim]]:
 class _Snapshot(NamedTuple):
     fences: dict[str, Fence]
     rows: dict[str, Row]
-    """The claimed rows and those that the receipts name, as read after the fences."""
+    """The claimed rows and the rows that the receipts refer to, by digest.  Read after
+    ``fences``."""
 
 
 @define
 class Relay:
-    """Relays rows, and keeps the outcome, which is also valid after an error."""
+    """Applies outbox rows to the cluster, and deletes them from the table.
+
+    The results accumulate in ``deleted``, ``applied`` and ``undecodable``, which remain accurate
+    even if a method raises.
+    """
 
     table: OutboxTable
     ask: Ask
@@ -71,7 +78,7 @@ class Relay:
     """How long to keep retrying changes that conflict with other relays."""
     known_fences: KnownFences = field(factory=KnownFences)
     deadline: float = math.inf
-    """The time after which no further round of changes begins."""
+    """The time (by ``runtime.seconds()``) after which no new round of changes is started."""
     deleted: int = field(default=0, init=False)
     applied: list[Row] = field(factory=list, init=False)
     """The rows that have reached the cluster, whether or not they could be deleted."""
@@ -83,13 +90,18 @@ class Relay:
         self._relay(keys_of(timers), {each.digest: each.change_id for each in claims}, None)
 
     def claim_and_relay(self, timers: str, digests: Collection[str], now: int) -> None:
-        """Relay rows that were committed ``now``, with as few round trips as possible."""
+        """Claim and relay rows that were just committed, with as few round trips as possible.
+
+        :param now: The commit time, in milliseconds.
+        """
         keys = keys_of(timers)
         wanted = _fence_keys(keys, digests)
         try:
             fences = self.known_fences.recall(wanted) or self._read_fences(keys, wanted)
         except Exception:
-            self.table.claim(digests, now)  # an outage must not lengthen the timers' delays
+            # Store the rows' commit time anyway.  ``after`` delays start at that time, so a cluster
+            # outage does not make the timers late.
+            self.table.claim(digests, now)
             raise
         claimed = self.table.claim_and_read(digests, now, _named_digests(fences))
         self._database = claimed.identity
@@ -122,7 +134,7 @@ class Relay:
             snapshot = self._read(keys, waiting)
 
     def _try(self, keys: Keys, claimed: Mapping[str, str], snapshot: _Snapshot) -> list[Row]:
-        """Relay the rows, and return those whose fences another process has changed."""
+        """Try once to relay the rows, and return those rejected because their fence key changed."""
         fences, rows = snapshot
         queues: dict[str, deque[tuple[Row, TimerChange]]] = defaultdict(deque)
         relayed_before = []
@@ -138,7 +150,8 @@ class Relay:
         self._store_keep(keys, (row for queue in queues.values() for row, _ in queue))
         refused = []
         while queues:
-            # A transaction can write a key only once, so each round has one row for each fence.
+            # A cluster transaction can write each key only once, so each round applies at most one
+            # row per fence key.
             changes = {}
             for key, queue in queues.items():
                 row, change = queue.popleft()
@@ -162,16 +175,21 @@ class Relay:
         return refused
 
     def _delete(self, applied: Sequence[Row], rows: dict[str, Row]) -> None:
-        """Delete rows from the table, and from ``rows`` so that their receipts are dropped."""
+        """Delete the ``applied`` rows from the outbox table.
+
+        They are also removed from ``rows``, so that the next write to a fence drops their receipts.
+        """
         self.applied += applied
         for digest in self.table.delete(applied) if applied else ():
             self.deleted += 1
             del rows[digest]
 
     def _cancel_without_receipts(self, keys: Keys, claimed: Mapping[str, str]) -> None:
-        """Delete cancelled timers from a full cluster, which refuses to write their fences.
+        """Apply only the cancellations, because a full cluster accepts deletes but no other writes.
 
-        The rows stay until the fences are written, because a slow relay may still hold older ones.
+        The fence keys cannot be written either, so a slow relay could still apply an older change
+        and recreate a timer.  The rows therefore stay in the outbox until they can be relayed
+        normally.
         """
         fences, rows = self._read(keys, claimed)
         changes = []
@@ -222,5 +240,8 @@ def _named_digests(fences: Mapping[str, Fence]) -> list[str]:
 
 
 def _still_current(claimed: Mapping[str, str], rows: Mapping[str, Row]) -> list[Row]:
-    """A newer version of a row is left to the process that has committed it."""
+    """Return the claimed rows that have not changed since they were claimed.
+
+    A row that has changed is relayed by the process that committed the newer change.
+    """
     return [row for row in rows.values() if claimed.get(row.digest) == row.change_id]

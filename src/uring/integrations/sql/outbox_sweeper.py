@@ -1,6 +1,8 @@
-"""Relays leftover outbox rows in the background.
+"""The sweeper, a background loop that relays leftover outbox rows to the cluster.
 
-Workers do this continuously.  Other processes do it only until they have caught up.
+Rows are left over if the committing process could not relay them right after its commit, for
+example because it crashed or the cluster was down.  Workers sweep continuously.  Other processes
+sweep only until they have caught up.
 """
 
 from __future__ import annotations
@@ -29,13 +31,17 @@ from uring.utils.runtime.base import Condition
 T = TypeVar("T")
 SWEEP_SECONDS = 1.0
 UNUSED_SECONDS = 5.0
-"""How often to look at a database that has not shown an outbox yet."""
+"""The polling interval for a database in which no writable outbox table has been found yet."""
 SILENCE_SECONDS = 20.0
-"""How long a sweep can wait for the database before that is reported."""
+"""How long a sweep can wait for the database before it is reported as hanging."""
 
 
 def is_cluster_outage(error: UringError) -> bool:
-    """Return whether to stop relaying.  A full cluster still takes other sets' cancellations."""
+    """Return whether ``error`` means that the cluster is unavailable, so relaying should pause.
+
+    DiskFull does not count, because a full cluster still accepts cancellations for other timer
+    sets.
+    """
     return is_transient(error) and not isinstance(error, DiskFull)
 
 
@@ -48,9 +54,13 @@ class Sweeper:
 
     def __init__(self, backend: Backend) -> None:
         self.unreachable: str | None = None
-        """The timer set whose relay timed out, if any.  While it is set, commits do not wait."""
+        """The name of the timer set whose relay found the cluster unavailable, or None.
+
+        While this is set, commits leave their rows to the sweeper instead of waiting for the
+        cluster.
+        """
         self.known_fences = KnownFences()
-        """For the relays after commits."""
+        """The cache of fence keys, shared by the relays that run right after a commit."""
         self._commit_times: deque[tuple[Collection[str], int]] = deque()
         self._awaited_by_test: deque[Collection[str]] = deque()
         self._backend = backend
@@ -74,7 +84,7 @@ class Sweeper:
     async def start(self, *, permanent: bool = False, is_used: bool = True) -> None:
         """Start relaying rows.  Unless ``permanent`` is True, stop once none are left.
 
-        :param is_used: False if the program may not be using this database for timers at all.
+        :param is_used: False if the program might not use this database for timers at all.
         """
         self._is_permanent |= permanent
         self._problems.is_used |= is_used
@@ -84,7 +94,7 @@ class Sweeper:
             self._runtime.spawn(self._serve())
 
     def note_commit(self, digests: Collection[str], time: int) -> None:
-        """Have the next sweep store the commit time of a batch of rows."""
+        """Queue the commit time of these rows, so that the next sweep writes it to the table."""
         self._commit_times.append((digests, time))
 
     def hold_test_clock(self, digests: Collection[str]) -> None:
@@ -121,7 +131,7 @@ class Sweeper:
             self._changed.notify()
 
     async def _watch(self) -> None:
-        """Report a sweep that hangs, since it cannot do that itself."""
+        """Report a sweep that is blocked on the database, since the blocked thread cannot do so."""
         while not await self._changed.until(lambda: self._is_stopped, SILENCE_SECONDS / 4):
             if self._runtime.seconds() > self._last_progress + SILENCE_SECONDS:
                 reason = f"the database has not answered for {SILENCE_SECONDS:g} s"
@@ -151,7 +161,7 @@ class Sweeper:
             backend.release_connection(close=True)
 
     def _sweep(self) -> bool:
-        """Relay one batch, and return whether that has removed any row."""
+        """Relay one batch of leftover rows, and return whether any row was deleted."""
         self._store_commit_times()
         while self._awaited_by_test and not self._table.read(self._awaited_by_test[0]):
             self._awaited_by_test.popleft()
@@ -167,9 +177,10 @@ class Sweeper:
                 except UringError as error:
                     if is_cluster_outage(error):
                         raise
-                    self._problems.set_refused(timers, error)  # the other sets may be accepted
+                    # The error may affect only this timer set, so continue with the others.
+                    self._problems.set_refused(timers, error)
         except RowBusy:
-            pass  # this is reported if it keeps a row waiting
+            pass  # If the database stays locked, check_backlog() reports the waiting row.
         for row in relay.undecodable:
             self._problems.row_undecodable(row)
         if not relay.deleted:
@@ -179,7 +190,7 @@ class Sweeper:
 
     def _store_commit_times(self) -> None:
         while self._commit_times and not self._is_stopped:
-            # After a failure, the delays start when the rows are claimed.
+            # If this write fails, the commit time is filled in later, when the rows are claimed.
             with suppress(RowBusy):
                 self._table.set_commit_time(*self._commit_times.popleft())
             self._last_progress = self._runtime.seconds()
@@ -188,7 +199,8 @@ class Sweeper:
         access = self._table.access()
         if access is Access.WRITABLE:
             self._problems.is_used = True
-        elif access is Access.MISSING:  # before a migration, so no row can be waiting
+        # The table has not been created by a migration yet, so no rows can be waiting.
+        elif access is Access.MISSING:
             self._problems.resolve()
         elif self._problems.is_used:
             self._problems.sweep_failed(access.value)
@@ -205,8 +217,12 @@ class Sweeper:
         self.unreachable = None
 
     def _has_caught_up(self, began: float) -> bool:
-        """Return whether all rows that are left were created after this sweeper began."""
-        elapsed = self._runtime.seconds() - began  # first, because the answer may be delayed
+        """Return whether the outbox has no rows left that were created before the time
+        ``began``.
+        """
+        # Read the clock before the query.  Otherwise, a slow response would make old rows look as
+        # if they were created after ``began``.
+        elapsed = self._runtime.seconds() - began
         backlog = self._table.backlog()
         return not backlog.size or backlog.age < elapsed - SWEEP_SECONDS
 
@@ -215,7 +231,9 @@ class Sweeper:
 
     async def _unless_stopped(self, request: Callable[[], Awaitable[T]]) -> T:
         if not self._is_stopped:
-            self._last_progress = math.inf  # the request has a timeout of its own
+            # Suspend the watchdog, which is only for the database.  Cluster requests have their own
+            # timeout.
+            self._last_progress = math.inf
             task = self._runtime.start(request(), self._changed.notify)
             try:
                 await self._changed.until(lambda: task.is_done or self._is_stopped)

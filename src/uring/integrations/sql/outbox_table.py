@@ -1,8 +1,11 @@
 """The SQL for the outbox table, which holds one row for each timer that has a pending change.
 
-A later change is merged into the row, so the row lock keeps a timer's changes in commit order.  All
-times are in milliseconds.  ``created`` and ``claimed_until`` use the database's clock.  ``called``
-and ``committed`` use the clock of the process that made the change.
+A row's key is its *digest*, a hash of the timer's set and name.  A later change to the same timer
+is merged into the existing row, so the row lock keeps a timer's changes in commit order.  Before a
+relay sends a row to the cluster, it *claims* the row by setting ``claimed_until``.
+
+All times are in milliseconds.  ``created`` and ``claimed_until`` use the database's clock.
+``called`` and ``committed`` use the clock of the process that made the change.
 """
 
 from __future__ import annotations
@@ -98,14 +101,14 @@ class Row(NamedTuple):
 
     @property
     def series_id(self) -> str:
-        """An ID that, unlike ``change_id``, stays the same while changes are appended."""
+        """The ID of the row's series of changes.  Unlike ``change_id``, it survives an append."""
         series = self.series
         return self.change_id if series is None else series.id
 
     def as_change(self, relayed: int = -1) -> TimerChange | None:
-        """Return the steps after the number ``relayed`` as one change.
+        """Combine the row's steps numbered above ``relayed`` into one change.
 
-        Returns None if there are none, or if this release cannot decode the record.
+        Returns None if there are no such steps, or if this release cannot decode the record.
         """
         series = self.series
         return None if series is None else series.as_change(unquoted(self.name), relayed)
@@ -119,7 +122,7 @@ class Row(NamedTuple):
         )
 
     def followed_by(self, newer: Row) -> Row:
-        """Return the row that has the effect of this one and then of ``newer``."""
+        """Return a merged row that has the same effect as applying this row and then ``newer``."""
         waiting = self.series
         added = newer.series
         if waiting is None or added is None:
@@ -141,9 +144,9 @@ class Claimed(NamedTuple):
 
     rows: list[Row]
     others: list[Row]
-    """The rows that were asked for, but not claimed."""
+    """The rows from the ``others`` argument that exist, and were not claimed by this call."""
     identity: str | None
-    """That of the outbox, or None if no row was claimed."""
+    """The outbox's ID (see :meth:`OutboxTable.identity`), or None if no row was claimed."""
 
 
 def timer_digest(timers: str, name: str) -> str:
@@ -152,14 +155,18 @@ def timer_digest(timers: str, name: str) -> str:
 
 def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) -> bool:
     """Write ``rows`` in the caller's transaction, or return False if the table is not writable."""
-    # SQLite is not asked first, because a transaction that has read cannot wait for a writer.
+    # On SQLite, skip this check and handle a missing table below.  The check is a read, and a
+    # SQLite transaction that has already read fails instead of waiting for the write lock.
     if connection.vendor != "sqlite" and outbox_access(backend, connection) is not Access.WRITABLE:
         return False
     prefix = backend.prefix
     try:
-        for batch in batched(sorted(rows), _INSERTED_ROWS):  # one order, against deadlocks
+        # Sort the rows, so that all transactions lock them in the same order and do not deadlock.
+        for batch in batched(sorted(rows), _INSERTED_ROWS):
             new = {row.digest: row for row in batch}
-            # Only without a transaction can a waiting row change before it is merged.
+            # Inside a transaction, the existing rows stay locked, so this loop runs once.  In
+            # autocommit mode, a row can change or be deleted before the merge, which is then
+            # retried.
             while new:
                 waiting = _insert_or_lock(connection, prefix, new.values())
                 new = {
@@ -176,7 +183,7 @@ def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) 
 
 
 def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) -> list[Row]:
-    """Insert the rows whose timers have none yet, and return the other timers' waiting rows."""
+    """Insert each row whose timer has no row yet.  Lock and return the others' existing rows."""
     values = []
     parameters = {"prefix": prefix}
     for index, row in enumerate(rows):
@@ -195,9 +202,10 @@ def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) 
 
 
 def _merge(connection: Connection, prefix: str, waiting: Row, newer: Row) -> bool:
-    """Merge ``newer`` into the row ``waiting``, and return False if that has changed meanwhile."""
+    """Merge ``newer`` into the existing row ``waiting``.  Return False if that row has changed."""
     merged = waiting.followed_by(newer)
-    # A relay derives the commit time from the time between ``called`` and ``created``.
+    # ``created`` must be updated whenever ``called`` is.  The sweeper uses their difference to
+    # convert the database's time to the writer's clock when it fills in a missing commit time.
     created = "created" if merged.called == waiting.called else _NOW[connection.vendor]
     assignments = ", ".join(f"{each} = :{each}" for each in _MERGED)
     count = connection.update(
@@ -252,7 +260,7 @@ class OutboxTable:
         return outbox_access(self.backend)
 
     def identity(self) -> str:
-        """Return a short value that differs between any two outboxes."""
+        """Return a short ID for this outbox, derived from its database, table name and prefix."""
         with self._connect() as connection:
             return self._identity(connection, database_identity(connection))
 
@@ -260,7 +268,11 @@ class OutboxTable:
         return digest_of(repr((*database, connection.outbox_table, self.backend.prefix)))[:12]
 
     def discard_read_only_connection(self) -> None:
-        """After a failover, only a new connection can reach the database that accepts writes."""
+        """Close the connection if it cannot write to the outbox table.
+
+        After a database failover, an old connection may point to a read-only replica, and only a
+        new connection reaches the new primary.
+        """
         with self._connect() as connection:
             if not has_table(connection, connection.outbox_table):
                 connection.discard()
@@ -284,7 +296,7 @@ class OutboxTable:
         ]
 
     def names(self, timers: str) -> dict[str, str]:
-        """Return the name of each timer of the set ``timers`` that has a row, by its digest."""
+        """Return the names of the timers in the set ``timers`` that have a row, keyed by digest."""
         found = self._execute(
             "SELECT digest, name FROM {table} WHERE prefix = :prefix AND timers = :timers",
             timers=quoted(timers),
@@ -311,9 +323,11 @@ class OutboxTable:
     def claim_and_read(
         self, digests: Collection[str], now: int, others: Collection[str]
     ) -> Claimed:
-        """Like :meth:`claim`, but return the whole rows, and also read the rows ``others``.
+        """Like :meth:`claim`, but return whole rows, and also read the rows with the digests
+        ``others``.
 
-        The rows in ``others`` have usually been deleted, so one statement is usually enough.
+        The rows in ``others`` have usually been deleted.  The claiming statement therefore only
+        counts them, and a second query reads them if any still exist.
         """
         listed, parameters = sql_list("digest", digests)
         named, more = sql_list("other", others)
@@ -335,24 +349,30 @@ class OutboxTable:
         return Claimed(rows, [] if is_complete else self.read(sorted(unread)), identity)
 
     def set_commit_time(self, digests: Collection[str], time: int) -> None:
-        """Set the missing commit time of these rows, unless they were written after ``time``."""
+        """Store ``time`` as the commit time of the rows that have none and were written by then."""
         listed, parameters = sql_list("digest", digests)
         condition = f"digest IN {listed} AND committed IS NULL AND called <= :time"
         self._write("UPDATE {table} SET committed = :time", condition, time=time, **parameters)
 
     def claim_leftovers(self) -> list[Claim]:
         condition = f"claimed_until <= {{now}} AND created <= {{now}} - {GRACE_SECONDS * 1000}"
-        # An idle worker must not take SQLite's write lock.
+        # Check with a read first, so that an idle worker does not take SQLite's write lock.
         if not self._execute(
             f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition} LIMIT 1"
         ):
             return []
-        # Rows are inserted in the order of their digests, so neighbours would share few fences.
+        # Order by the random change_id to spread the batch over many fence keys.  Rows are inserted
+        # in digest order, so adjacent rows share a fence key, and would have to be relayed one by
+        # one.
         condition += f" ORDER BY claimed_until, change_id LIMIT {BATCH_ROWS}"
-        return self._write(_claiming("called + {now} - created"), condition)  # clocks may differ
+        # A missing commit time becomes the current time on the writer's clock, which may differ
+        # from the database's: the time of the call plus the row's age.
+        return self._write(_claiming("called + {now} - created"), condition)
 
     def delete(self, rows: Collection[Row]) -> list[str]:
-        """Delete ``rows`` unless they are locked or have changed, and return their digests."""
+        """Delete the ``rows`` that are neither locked nor changed, and return the deleted
+        digests.
+        """
         digests, parameters = sql_list("digest", [row.digest for row in rows])
         changes, more = sql_list("change", [row.change_id for row in rows])
         condition = f"digest IN {digests} AND change_id IN {changes}"

@@ -1,4 +1,4 @@
-"""The item that a handler receives, and its fenced transactions."""
+"""The item object that an assignment handler receives, and transactions fenced by its token."""
 
 from __future__ import annotations
 
@@ -49,7 +49,10 @@ class BaseOwnedItem(Generic[Data]):
 
 @define
 class LocalItem:
-    """An item for a test.  It is lost at the first wait, so a handler's loop runs once."""
+    """A stand-in for an owned item, used to call a handler in a test without a cluster.
+
+    The first call of ``wait_lost`` reports the item as lost, so the handler's loop runs only once.
+    """
 
     name: str
     data: Any
@@ -91,7 +94,11 @@ def fenced_transaction(backend: Backend, connection: Connection, item: Any) -> I
 
 @frozen
 class _Holder:
-    """An item under the name of its key, because other sets and locks may use its own name."""
+    """Adapts an item for the fence table by using its full cluster key as its ``name``.
+
+    The item's own name is not unique, because a lock or an item in another set can have the same
+    name.
+    """
 
     item: Any
 

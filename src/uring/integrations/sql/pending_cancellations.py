@@ -1,4 +1,4 @@
-"""Keeps a handler without a transaction from running if its cancellation is still in an outbox."""
+"""Skips a non-atomic timer handler if the timer's cancellation is still waiting in an outbox."""
 
 from __future__ import annotations
 
@@ -15,7 +15,9 @@ from uring.integrations.sql.timer_cancellation import Superseded, current_record
 
 
 class OutboxReader:
-    """Reads outbox rows for jobs that must still run while the database is down or hangs."""
+    """Reads outbox rows with a timeout, so that jobs still run while the database is
+    unavailable.
+    """
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
@@ -43,9 +45,9 @@ class OutboxReader:
 
 
 def skip_if_superseded(run: Run, readers: Sequence[OutboxReader]) -> bool:
-    """Return whether the run was skipped, because its timer was cancelled or replaced.
+    """Skip the run if its timer was cancelled or replaced, and return whether it was skipped.
 
-    A database that cannot be read is ignored, since the handler may not need it.
+    An unreadable database does not block the run, because the handler may not need that database.
     """
     if not readers:
         return False

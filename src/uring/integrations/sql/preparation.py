@@ -1,7 +1,8 @@
-"""Marks the time in which an integration prepares to call a job.
+"""Tells the worker which phase an attempt is in: preparing, running the job, or committing.
 
-An error or a timeout in that time is not the job's fault.  The worker then waits, reports the
-problem, and starts the same attempt again.
+While preparing, an integration does its own work before it calls the job, such as opening a
+transaction.  An error or a timeout in that phase is not the job's fault, so it does not use up a
+retry.  The worker waits, reports the problem, and restarts the same attempt.
 """
 
 from __future__ import annotations
@@ -17,23 +18,23 @@ def begin_preparation(run: Holder) -> None:
 
 
 def end_preparation(run: Holder) -> None:
-    """Call this right before the user's function.  Raises LockLost if it is too late for that."""
+    """Call this right before the user's function.  Raises LockLost if the run is no longer held."""
     _enter(run, "running")
 
 
 def begin_commit(run: Holder) -> None:
-    """Call this right after the user's function.  A slow commit is not the job's fault either."""
+    """Call this right after the user's function, so that a slow commit is not blamed on the job."""
     _enter(run, "committing")
 
 
 def phase_of(run: Holder) -> Phase | None:
-    """Return None for a local run."""
+    """Return the attempt's current phase, or None for a test run without a worker."""
     execution = _execution_of(run)
     return None if execution is None else execution.phase
 
 
 def mark_skipped(run: Holder) -> None:
-    """Keep the history from showing a success for a run that had nothing to do."""
+    """Record the attempt as skipped rather than succeeded, because the job did not take effect."""
     if (execution := _execution_of(run)) is not None:
         execution.is_skipped = True
 

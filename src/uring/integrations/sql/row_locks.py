@@ -29,7 +29,8 @@ def atomic_with_row(
     """
     with ExitStack() as block:
         if connection.vendor == "sqlite":
-            with busy_timeout(backend, connection, seconds):  # BEGIN IMMEDIATE waits, too
+            # Begin inside the timeout, because BEGIN IMMEDIATE also waits for the write lock.
+            with busy_timeout(backend, connection, seconds):
                 block.enter_context(connection.atomic())
                 result = lock_row()
         else:
@@ -40,12 +41,15 @@ def atomic_with_row(
 
 
 def _milliseconds(seconds: float) -> int:
-    return max(1, round(seconds * 1000))  # 0 would mean no limit to PostgreSQL
+    return max(1, round(seconds * 1000))  # PostgreSQL treats 0 as no timeout.
 
 
 @contextmanager
 def _lock_timeout(connection: Connection, seconds: float) -> Iterator[None]:
-    """Limit the waits of PostgreSQL.  After an error, the rollback restores the previous limit."""
+    """Limit PostgreSQL's lock waits to ``seconds`` inside the block, and raise RowBusy on timeout.
+
+    After an error, the previous limit is not restored here, because the rollback does that.
+    """
     change = "set_config('lock_timeout', :limit, true)"
     [(previous, _)] = connection.execute(
         f"SELECT current_setting('lock_timeout'), {change}", limit=f"{_milliseconds(seconds)}ms"
@@ -75,13 +79,16 @@ def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> It
         code = "".join(driver_codes(error)[:1])
         if not code.startswith(("SQLITE_BUSY", "SQLITE_LOCKED")):
             raise
-        # SQLite does not wait if the transaction has read, because the writer would wait for it.
+        # If the transaction has already read, SQLite fails immediately instead of waiting, because
+        # the current writer would in turn wait for this reader.  Retrying cannot help in that case.
         if was_in_transaction and "BUSY" in code and runtime.seconds() - began < seconds / 2:
             raise LockTimeout(
                 "SQLite cannot wait for a writer in a transaction that has already read; "
                 + connection.immediate_advice
             ) from error
-        if "LOCKED" in code:  # a database in memory never waits, and the caller will retry
+        # An in-memory database fails immediately instead of waiting for the lock.  Sleep briefly,
+        # so that the caller's retries do not become a busy loop.
+        if "LOCKED" in code:
             backend.wait(runtime.sleep(min(seconds, _MEMORY_SECONDS)))
         raise RowBusy from error
     finally:

@@ -1,7 +1,8 @@
-"""Finds out which database and which outbox table a connection reaches, and whether it can write.
+"""Determines which database and outbox table a connection uses, and whether it can write there.
 
-With a schema for each tenant, the name ``uring_outbox`` can mean another table in each request.
-Relays look at only one of them, so all rows must go there.
+In an application with one PostgreSQL schema per tenant, the name ``uring_outbox`` can resolve to a
+different table in each request.  Background relays read only the table that their own connections
+see (the *shared* table), so all rows must be written to that table.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ IDENTITY = {
     "postgresql": "EXTRACT(EPOCH FROM pg_postmaster_start_time()) || ' ' || current_database()",
     "sqlite": "(SELECT file FROM pragma_database_list WHERE name = 'main')",
 }
-"""The SQL expression whose value :func:`as_identity` takes."""
+"""For each vendor, an SQL expression that identifies the database.  See :func:`as_identity`."""
 _shared_tables: dict[Backend, str] = {}
-"""The qualified name of the relays' table, for the databases that have several outbox tables."""
+"""The schema-qualified name of the shared outbox table, for each database that has several."""
 
 
 class Access(Enum):
@@ -38,7 +39,9 @@ class _Found(NamedTuple):
 
 
 def table_access(connection: Connection, table: str) -> Access:
-    """Return what ``connection`` can do with ``table``, without aborting its transaction."""
+    """Return ``connection``'s access to ``table``.  A missing table does not abort a
+    transaction.
+    """
     return _find(connection, table).access
 
 
@@ -47,15 +50,18 @@ def has_table(connection: Connection, table: str) -> bool:
 
 
 def use_shared_table(backend: Backend, connection: Connection) -> None:
-    """Point ``connection`` to the relays' table, if :func:`outbox_access` had to look for it."""
+    """Make ``connection`` use the shared outbox table, if :func:`outbox_access` has
+    resolved one.
+    """
     connection.outbox_table = _shared_tables.get(backend, connection.outbox_table)
 
 
 def outbox_access(backend: Backend, connection: Connection | None = None) -> Access:
-    """Return the access to the relays' table, and point ``connection`` to that table."""
+    """Return the level of access to the shared outbox table, and make ``connection`` use it."""
     found = _find_outbox(backend, connection)
     if found.has_namesakes and backend not in _shared_tables:
-        # A relay has neither the connection nor the context variables of a request.
+        # Resolve the table name as a background relay would: on another connection, and without the
+        # request's context variables, which may select a tenant.
         backend.wait(backend.in_background(lambda: Context().run(_look_as_relay, backend)))
         if backend not in _shared_tables:
             return Access.MISSING
@@ -64,7 +70,9 @@ def outbox_access(backend: Backend, connection: Connection | None = None) -> Acc
 
 
 def database_identity(connection: Connection) -> tuple[str, ...]:
-    """Return a value that no other database has.  It changes when the server restarts."""
+    """Return a value that uniquely identifies the database.  It changes when PostgreSQL
+    restarts.
+    """
     [(value,)] = connection.execute(f"SELECT {IDENTITY[connection.vendor]}")
     return as_identity(connection, value)
 
@@ -86,7 +94,8 @@ def _find(connection: Connection, table: str) -> _Found:
         try:
             connection.execute(f"SELECT 1 FROM {table} LIMIT 0")
         except Exception as error:
-            if "SQLITE_ERROR" not in driver_codes(error):  # there is no other reason for it here
+            # For this query, SQLITE_ERROR can only mean that the table does not exist.
+            if "SQLITE_ERROR" not in driver_codes(error):
                 raise
             return _Found(Access.MISSING)
         return _Found(Access.WRITABLE)

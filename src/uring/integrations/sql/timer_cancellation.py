@@ -23,7 +23,10 @@ class Superseded(Exception):
 class RunningRecord:
     record: Record
     fence: Fence
-    """Read before ``record``, so the changes that it has receipts for cannot be newer."""
+    """The timer's fence key, whose receipts show which outbox changes have already been applied.
+
+    It is read before ``record``, so ``record`` includes every change that has a receipt.
+    """
 
     def is_overwritten_by(self, row: Row | None) -> bool:
         change = None if row is None else self.fence.unrelayed(row)
@@ -31,11 +34,14 @@ class RunningRecord:
 
 
 def current_record(backend: Backend, run: Run, rows: Collection[Row | None]) -> RunningRecord:
-    """Return the run's timer, or raise Superseded if it was cancelled or replaced.
+    """Return the record of the run's timer, or raise Superseded if it was cancelled or replaced.
 
-    This is common after an outage, when a worker claims a timer just before its cancellation is
-    relayed.  ``rows`` are the timer's rows in the outboxes.  They must be read before the cluster,
-    so that a change moving from one to the other is not missed.
+    That is common after an outage, when a worker claims a timer just before its cancellation is
+    relayed.
+
+    :param rows: The timer's row in each outbox, or None where it has none.  The caller must read
+        them before this function reads the cluster.  In the opposite order, a change that is
+        relayed between the two reads would be missed.
     """
     keys = Keys(run.name)
     key = fence_key(keys, timer_digest(run.name, str(run.timer)))
