@@ -1,4 +1,4 @@
-"""Splits a list into batches, as ``itertools.batched`` does from Python 3.12 on."""
+"""Splits a sequence into batches, like ``itertools.batched`` in Python 3.12 and later."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar, cast

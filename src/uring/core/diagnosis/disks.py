@@ -17,7 +17,7 @@ from uring.core.diagnosis.findings import (
 SLOW_MS = 25.0
 """The median latency of synced writes above which a disk slows down the whole cluster."""
 SLOW_MEAN_MS = 100.0
-"""The threshold for the recent mean log write latency, used if test writes were also measured."""
+"""The mean latency of recent log writes that counts as slow even if test writes are fast."""
 MIB = 2**20
 FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05

@@ -1,4 +1,5 @@
-"""Reads what people write: files in any usual encoding, paths, durations and sizes.
+"""Parses user-written input: files in any common encoding, paths, durations and sizes.
 
-Start with ``files.py``.  The clients use this package too, so it needs only the standard library.
+Start with ``files.py``.  The client also uses this package, so it must depend only on the standard
+library.
 """

@@ -1,4 +1,4 @@
-"""The forms in which people write the addresses of nodes."""
+"""Helpers for parsing node addresses as users write them."""
 
 from __future__ import annotations
 
@@ -8,14 +8,15 @@ _URL = re.compile(r"(?is)https?://(.*?)/?")
 
 
 def split_list(text: str) -> list[str]:
-    """Return the parts of a list with commas."""
+    """Split a comma-separated list, stripping whitespace and dropping empty items."""
     return [part for each in text.split(",") if (part := each.strip())]
 
 
 def without_scheme(text: str) -> str:
-    """Return ``HOST:PORT`` for ``http://HOST:PORT/`` or ``https://...``, and other texts unchanged.
+    """Strip ``http://`` or ``https://`` and a trailing slash from a URL; leave other text as is.
 
-    Between nodes the scheme means nothing, because their own options decide about TLS.
+    The scheme is irrelevant in a peer address, because each node's own options decide whether it
+    uses TLS.
     """
     found = _URL.fullmatch(text.strip())
     return text if found is None else found[1]

@@ -1,4 +1,4 @@
-"""When to warn that a certificate will expire, and how a program notices its renewed files."""
+"""Reloads certificates when their files change, and defines when to warn about expiry."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from uring.utils.inputs.files import expand
 T = TypeVar("T")
 
 EXPIRY_WARNING_DAYS = 14
-"""The log, the doctor and the alert rules warn of a certificate this long before it expires."""
+"""How many days before a certificate expires the log, the doctor and the alert rules warn."""
 
 
 def file_versions(*files: str | None) -> list[object]:
@@ -29,10 +29,10 @@ def file_versions(*files: str | None) -> list[object]:
 
 
 class Renewable(Generic[T]):
-    """The result of ``load``, which is called again when one of the files has changed.
+    """Caches the result of ``load``, and reloads it when one of the files changes.
 
-    Raises the ValueError of the first call.  Later errors leave the previous result in use, because
-    a certificate and its key are not replaced at the same instant.
+    A ValueError from the first load is raised.  If a reload fails, the previous result stays in
+    use, because a certificate and its key are not replaced at the same instant.
     """
 
     def __init__(self, load: Callable[[], T], *files: str | None) -> None:

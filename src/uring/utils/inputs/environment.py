@@ -1,7 +1,7 @@
-"""Reads environment variables as their author meant them.
+"""Reads environment variables, stripping characters that got into them by accident.
 
-``docker run --env-file`` keeps quotes, a file from Windows leaves a carriage return, and a YAML
-block leaves a newline.  None of these is part of the value.
+``docker run --env-file`` keeps quotes, a Windows file leaves a carriage return, and a YAML block
+leaves a newline.  None of these is meant to be part of the value.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _QUOTES = ('""', "''", "\u201c\u201d", "\u2018\u2019")
 
 
 def unquote(text: str) -> str:
-    """Return ``text`` without a byte order mark, and without whitespace and quotes around it."""
+    """Strip a byte order mark, surrounding whitespace and surrounding quotes from ``text``."""
     text = text.lstrip(BYTE_ORDER_MARK).strip()
     if len(text) > 1 and text[0] + text[-1] in _QUOTES and text[0] not in text[1:-1]:
         return text[1:-1].strip()
@@ -22,9 +22,10 @@ def unquote(text: str) -> str:
 
 
 def clean(value: str) -> str:
-    """Return the value of a variable unquoted, unless it is literally the path of existing data.
+    """Unquote a variable's value, unless the raw value is a path that holds data.
 
-    Releases up to 0.4 created such directories, and a node must not start empty beside its data.
+    Releases up to 0.4 used the raw value, and so created directories with quotes in their names.
+    Unquoting such a path would make the node start empty, ignoring its existing data.
     """
     plain = unquote(value)
     return value if plain != value and holds_data(os.path.expanduser(value)) else plain

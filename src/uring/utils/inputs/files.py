@@ -1,7 +1,7 @@
-"""The reader of all files that users write.
+"""Reads the files that users write, such as configuration files, secrets and certificates.
 
-A file with a byte order mark, in UTF-16 or UTF-32, or with the line ends of Windows gives the same
-text as a clean one.  Reading stops at a limit, so that a wrong file cannot fill the memory.
+A file with a byte order mark, in UTF-16 or UTF-32, or with Windows line endings yields the same
+text as plain UTF-8.  Reads have a size limit, so that passing the wrong file cannot exhaust memory.
 """
 
 from __future__ import annotations
@@ -17,12 +17,13 @@ from typing import IO, TypeAlias
 from uring.utils.inputs.units import format_size
 
 FILE_BYTES_MAX = 4 << 20
-"""Far more than any configuration or bundle of certificates."""
+"""The default size limit, far larger than any configuration file or certificate bundle."""
 SECRET_BYTES_MAX = 16 << 10
 BYTE_ORDER_MARK = "\ufeff"
 _CHUNK_BYTES = 64 << 10
 _MARKS = (
-    (codecs.BOM_UTF32_LE, "UTF-32-LE"),  # before UTF-16, whose mark is the first half of this one
+    # Check UTF-32 before UTF-16, because the UTF-16-LE mark is a prefix of this one.
+    (codecs.BOM_UTF32_LE, "UTF-32-LE"),
     (codecs.BOM_UTF32_BE, "UTF-32-BE"),
     (codecs.BOM_UTF16_LE, "UTF-16-LE"),
     (codecs.BOM_UTF16_BE, "UTF-16-BE"),
@@ -32,7 +33,7 @@ PathName: TypeAlias = str | os.PathLike[str]
 
 
 class InputError(ValueError):
-    """Input cannot be used.  The message is one line: the file, the place in it, and the cause."""
+    """Invalid input.  The message is one line with the file name, the position and the cause."""
 
     def __init__(self, name: str, cause: str, line: int = 0, column: int = 0) -> None:
         super().__init__(name, cause, line, column)
@@ -52,24 +53,25 @@ class UnreadableError(InputError):
 
 
 def expand(path: PathName) -> str:
-    """Return ``path`` with the home directory in place of ``~``.
+    """Expand a leading ``~`` in ``path`` to the home directory.
 
-    Releases up to 0.2 took ``~`` literally.  If such a path holds data, it stays in use, and the
-    result begins with ``./~``.
+    Releases up to 0.2 took ``~`` literally.  If the literal path holds data, it remains in use, and
+    the result begins with ``./~``.
     """
     name = os.fspath(path)
-    if sys.getfilesystemencoding() == "ascii":  # a path from a file can have other letters
+    # Even in an ASCII locale, a path read from a file can contain non-ASCII characters.
+    if sys.getfilesystemencoding() == "ascii":
         name = os.fsdecode(name.encode("utf-8", "surrogateescape"))
     if not name.startswith("~"):
         return name
     try:
         return os.path.join(os.curdir, name) if holds_data(name) else os.path.expanduser(name)
-    except ValueError:  # opening it will report the cause
+    except ValueError:  # invalid path; opening it will report the cause
         return name
 
 
 def holds_data(path: str) -> bool:
-    """Tell whether ``path`` is a file, or a directory that is not known to be empty."""
+    """Return whether ``path`` is a file, or a directory that is not known to be empty."""
     try:
         return os.path.isfile(path) or (os.path.isdir(path) and bool(os.listdir(path)))
     except OSError:
@@ -77,7 +79,7 @@ def holds_data(path: str) -> bool:
 
 
 def read_limited(stream: IO[bytes], name: str, limit: int) -> bytes:
-    """Return the rest of ``stream`` unchanged.  Raises InputError once it exceeds ``limit``."""
+    """Read the rest of ``stream``.  Raises InputError as soon as it exceeds ``limit`` bytes."""
     data = bytearray()
     while chunk := _read(stream, name, min(_CHUNK_BYTES, limit + 1 - len(data))):
         data += chunk
@@ -87,7 +89,7 @@ def read_limited(stream: IO[bytes], name: str, limit: int) -> bytes:
 
 
 def open_file(path: PathName, name: str | None = None) -> IO[bytes]:
-    """Open a file to read it.  Errors call it ``name``, which is the path by default."""
+    """Open a file for reading.  Error messages refer to it as ``name``, by default its path."""
     name = os.fspath(path) if name is None else name
     try:
         return open(expand(path), "rb")
@@ -98,23 +100,23 @@ def open_file(path: PathName, name: str | None = None) -> IO[bytes]:
 
 
 def read_bytes(path: PathName, name: str | None = None, limit: int = FILE_BYTES_MAX) -> bytes:
-    """Return the content of a file unchanged.  Raises InputError."""
+    """Return a file's raw contents.  Raises InputError."""
     name = os.fspath(path) if name is None else name
     with open_file(path, name) as file:
         return read_limited(file, name, limit)
 
 
 def read_text(path: PathName, name: str | None = None, limit: int = FILE_BYTES_MAX) -> str:
-    """Return the text of a file.  Raises InputError."""
+    """Return a file's decoded text.  Raises InputError."""
     name = os.fspath(path) if name is None else name
     return decode(read_bytes(path, name, limit), name)
 
 
 def read_secret(path: PathName, name: str) -> str:
-    """Return the text of a file with a token or a password, without the line ends around it.
+    """Read a token or password from a file, stripping leading and trailing newlines.
 
-    Errors have only ``name``, such as "--token-file", because the path may be the secret itself.
-    Spaces are kept, because they can be part of a password.
+    Error messages show only ``name``, such as "--token-file", because the user may have passed the
+    secret itself instead of a path.  Spaces are kept, because they can be part of a password.
     """
     try:
         return read_text(path, name, SECRET_BYTES_MAX).strip("\n")
@@ -124,16 +126,17 @@ def read_secret(path: PathName, name: str) -> str:
 
 
 def read_pem(path: PathName) -> bytes:
-    """Return a file with certificates or keys as clean ASCII.  Raises InputError."""
+    """Return a PEM file's contents, normalised to plain ASCII.  Raises InputError."""
     return _clean_pem(read_bytes(path))
 
 
 @contextmanager
 def pem_file(path: PathName) -> Iterator[str]:
-    """Yield the path of a clean form of a PEM file, for libraries that accept only paths."""
+    """Yield the path of a normalised version of a PEM file, for libraries that need a path."""
     data = read_bytes(path)
     clean = _clean_pem(data)
-    if clean == data and os.path.isfile(expand(path)):  # a pipe cannot be read twice
+    # Use the original if it is already clean, unless it is a pipe, which cannot be read twice.
+    if clean == data and os.path.isfile(expand(path)):
         yield expand(path)
     elif hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         with open(os.memfd_create("pem"), "wb") as file:  # keeps private keys off the disk
@@ -143,7 +146,7 @@ def pem_file(path: PathName) -> Iterator[str]:
     else:
         import tempfile
 
-        with tempfile.TemporaryDirectory() as folder:  # only its owner can open it
+        with tempfile.TemporaryDirectory() as folder:  # accessible only to the current user
             copy = os.path.join(folder, "clean.pem")
             with open(copy, "wb") as file:
                 file.write(clean)
@@ -151,20 +154,21 @@ def pem_file(path: PathName) -> Iterator[str]:
 
 
 def _clean_pem(data: bytes) -> bytes:
-    # The blocks are ASCII.  The comments between them can have any encoding, and mean nothing.
+    # PEM blocks are ASCII.  Comments between them may use any encoding, but are irrelevant, so
+    # non-ASCII characters can be dropped.
     lines = data.decode(_encoding(data), "ignore").encode("ascii", "ignore").splitlines()
     return b"".join(line.strip() + b"\n" for line in lines)
 
 
 def decode(data: bytes, name: str) -> str:
-    """Return the text in ``data``.  Raises InputError."""
+    """Decode ``data``, detecting its encoding.  Raises InputError."""
     return "".join(text_chunks(io.BytesIO(data), name))
 
 
 def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
-    """Yield the text of a stream of any length, piece by piece.
+    """Decode a stream of any length, and yield its text in chunks.
 
-    At the first byte that is not text, this yields what precedes it and then raises InputError.
+    At the first byte that cannot be decoded, yield the text before it and then raise InputError.
     """
     data = b""
     while len(data) < len(codecs.BOM_UTF32) and (more := _read(stream, name, _CHUNK_BYTES)):
@@ -197,13 +201,13 @@ def text_chunks(stream: IO[bytes], name: str) -> Iterator[str]:
 
 
 def place_after(text: str, line: int = 1, column: int = 1) -> tuple[int, int]:
-    """Return the line and the column that follow ``text``, if it begins at the given ones."""
+    """Return the line and column just after ``text``, given the position where it starts."""
     last = text.rfind("\n")
     return (line, column + len(text)) if last < 0 else (line + text.count("\n"), len(text) - last)
 
 
 def _read(stream: IO[bytes], name: str, size: int) -> bytes:
-    """Return up to ``size`` bytes, without waiting for a pipe to deliver them all."""
+    """Read up to ``size`` bytes, without blocking until a pipe has delivered all of them."""
     try:
         return bytes(getattr(stream, "read1", stream.read)(size))
     except OSError as error:
@@ -211,11 +215,12 @@ def _read(stream: IO[bytes], name: str, size: int) -> bytes:
 
 
 def _encoding(head: bytes) -> str:
-    """Return the encoding of a text by its first bytes."""
+    """Detect a text's encoding from its first bytes."""
     for mark, encoding in _MARKS:
         if head.startswith(mark):
             return encoding
-    # Without a mark, the zeros tell: all our formats begin with two characters of ASCII.
+    # Without a byte order mark, detect UTF-16 by the position of the zero bytes.  This works
+    # because all of our file formats begin with two ASCII characters.
     match [byte != 0 for byte in head[:4]]:
         case [True, False, True, False]:
             return "UTF-16-LE"

@@ -1,4 +1,4 @@
-"""Finds misspelt names: of variables in the environment, and of keys and fields in files."""
+"""Detects misspelt names of environment variables, and of keys and fields in files."""
 
 from __future__ import annotations
 
@@ -18,25 +18,27 @@ _OF_NODES = """
     PEER_CA PEER_CERT PEER_KEY PEER_SECRET PEER_SECRET_FILE QUOTA_MB REQUEST_TIMEOUT_MS RING_SIZE
     SNAPSHOT_BYTES SNAPSHOT_ENTRIES TRAILING_ENTRIES
 """
-"""A copy of the options of a node: the command line would start slowly if it loaded them."""
+"""The node's options, duplicated here because importing them would slow down the CLI's startup."""
 _FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS RUN_ID TESTING WITNESS"
-"""Commands such as ``uring lock``, and test fixtures, set these for the programs that they run."""
+"""Variables that test fixtures and commands such as ``uring lock`` set for their child
+processes."""
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
 )
-"""All variables.  A node and a client often share an environment, so each accepts the other's."""
+"""All known variables.  Nodes and clients often share an environment, so each accepts the
+other's."""
 _OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
-"""Kubernetes sets these in every pod if the name of a service begins with "uring"."""
+"""Variables that Kubernetes sets in every pod if a service's name begins with "uring"."""
 _MISTAKEN_FOR = {"URING_CONFIG": "URING_SETTINGS"} | {
     PREFIX + name: "URING_ENDPOINTS"
     for name in ("ADVERTISE", "ENDPOINT", "ENGINE", "ETCD", "HTTP", "PEER", "PEERS")
 }
-"""Variables of nodes with which a user may try to choose the cluster of a client."""
+"""Maps node variables that users may mistake for client settings to the variable they need."""
 _SHOWN_MAX = 60
 
 
 def unknown_variables(names: Iterable[str]) -> dict[str, str]:
-    """Return a warning for each ``URING_`` variable that has no effect, without its value."""
+    """Return a warning for each unknown ``URING_`` variable.  The warnings omit the values."""
     return {
         name: f"the variable {quoted(name)} is unknown and is ignored{suggestion(name, VARIABLES)}"
         for name in sorted(names)
@@ -47,7 +49,10 @@ def unknown_variables(names: Iterable[str]) -> dict[str, str]:
 
 
 def mistaken_variables(names: Collection[str]) -> list[str]:
-    """Return warnings for a client whose endpoints come from neither an argument nor a variable."""
+    """Return a warning for each node variable that was probably meant to configure a client.
+
+    This is for clients whose endpoints were set by neither an argument nor a variable.
+    """
     return [
         f"{name} configures a node, and clients ignore it; to choose a cluster, set {meant}"
         for name, meant in _MISTAKEN_FOR.items()
@@ -56,7 +61,7 @@ def mistaken_variables(names: Collection[str]) -> list[str]:
 
 
 def suggestion(name: str, known: Collection[str]) -> str:
-    """Return the end of a message that names the known name closest to ``name``, if one is."""
+    """Return a "did you mean" suffix with the known name closest to ``name``, or "" if none."""
     from difflib import get_close_matches
 
     def plain(text: str) -> str:
@@ -68,5 +73,5 @@ def suggestion(name: str, known: Collection[str]) -> str:
 
 
 def quoted(text: str) -> str:
-    """Return a user's text for a message: in quotes, escaped, and short."""
+    """Quote, escape and truncate user input for use in an error message."""
     return repr(text) if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]!r}..."

@@ -1,4 +1,4 @@
-"""Files in TOML, with the lines of their keys for error messages."""
+"""Reads TOML files, and finds the line number of a key for error messages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from uring.utils.inputs.files import InputError, PathName, expand, place_after, 
 
 TOML_BYTES_MAX = 1 << 20
 FOLDER = "${config_dir}"
-"""At the beginning of a path, this is the folder of the file, which can therefore be moved."""
+"""A placeholder at the start of a path for the file's own directory, so that it can be moved."""
 _PLACE = re.compile(r"(?s)(.*) \(at (?:line (\d+), column (\d+)|end of document)\)")
 _HINTS = (
     (re.compile("[\u2018\u2019\u201c-\u201e]"), 'use straight quotes, such as "text"'),
@@ -20,11 +20,11 @@ _HINTS = (
     (re.compile(r"""^\s*[\w-]+\s*=\s*[^\s"'\[{#][^"']*$"""), 'put strings in quotes, such as "1h"'),
     (re.compile(r"^\s*[\w-]+\s*:"), "write NAME = VALUE"),
 )
-"""Usual mistakes in a line that cannot be parsed."""
+"""Patterns of common mistakes in a line that fails to parse, each with a hint."""
 
 
 class TomlFile:
-    """The content of a file.  Fractions are kept as they are written.  Raises InputError."""
+    """A parsed TOML file.  Floats are kept as strings, exactly as written.  Raises InputError."""
 
     def __init__(self, path: PathName) -> None:
         self.name = os.fspath(path)
@@ -32,7 +32,9 @@ class TomlFile:
         self._lines = text.split("\n")
         try:
             self.content: dict[str, Any] = tomllib.loads(text, parse_float=str)
-            str(self.content)  # fails for a number of thousands of digits, as messages would
+            # Str() raises ValueError for an integer with thousands of digits.  Trigger that here,
+            # rather than later while formatting an error message.
+            str(self.content)
         except tomllib.TOMLDecodeError as problem:
             raise self._syntax_error(str(problem), text) from None
         except RecursionError:
@@ -47,12 +49,12 @@ class TomlFile:
                 self.content[key] = folder + value.removeprefix(FOLDER)
 
     def line_of(self, key: str) -> int:
-        """Return the first line that sets ``key``, or begins a table of this name; 0 if none."""
+        """Return the number of the first line that sets ``key`` or opens that table; 0 if none."""
         name = rf"""["']?{re.escape(key)}["']?\s*"""
         return self._find(rf"\s*\[*\s*{name}[=.\]]") or self._find(rf"[^#]*[{{,.]\s*{name}=")
 
     def error(self, key: str, cause: str) -> InputError:
-        """Return an error in the line of ``key``."""
+        """Return an error that points to the line that sets ``key``."""
         return InputError(self.name, cause, self.line_of(key))
 
     def _find(self, pattern: str) -> int:

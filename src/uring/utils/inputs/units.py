@@ -1,4 +1,4 @@
-"""The parser of all durations and sizes: 30s, 1h30m, 64MiB, or a number without a unit."""
+"""Parses and formats durations and sizes, such as 30s, 1h30m, 64MiB or a bare number."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ _BYTES = _table(
     *((1000**power, f"{each}b") for power, each in enumerate("kmgt", 1)),
 )
 _TERM = r"([0-9][0-9_]*(?:\.[0-9]*)?|\.[0-9]+)\s*([A-Za-z]+)\s*"
-"""Compiled at its first use, because most programs that import the client parse no units."""
+"""A number and its unit.  Not precompiled, as most programs that import the client never use it."""
 _CHARACTERS_MAX = 64
 
 
 def parse_duration(given: object, unit: str = "s") -> float:
-    """Return a duration in ``unit``, which is also that of a number without one.
+    """Parse a duration and return it in ``unit``, which is also the default for a bare number.
 
-    ``given`` is a text or a number.  Raises ValueError.
+    ``given`` is a string or a number.  Raises ValueError if it is invalid.
     """
-    # Some programs read "M" as minutes, and others as months.
+    # Reject "M", which means minutes in some programs and months in others.
     is_ambiguous = isinstance(given, str) and re.search(r"(?<![A-Za-z])M(?![A-Za-z])", given)
     amount = None if is_ambiguous else _amount(given, unit, _MILLISECONDS, terms_max=6)
     if amount is None:
@@ -43,20 +43,21 @@ def parse_duration(given: object, unit: str = "s") -> float:
 
 
 def parse_size(given: object, unit: str = "B") -> int:
-    """Return a size in ``unit``, which is also that of a number without one.
+    """Parse a size and return it in ``unit``, which is also the default for a bare number.
 
     KiB and K are 1024 bytes, and kB is 1000.  The result is rounded up, so that a small size does
-    not become 0, which often means no limit.  Raises ValueError.
+    not become 0, which often means "no limit".  Raises ValueError if the size is invalid.
     """
     amount = _amount(given, unit, _BYTES, terms_max=1)
     has_unit = isinstance(given, str) and given.rstrip()[-1:].isalpha()
     if amount is None or math.isinf(amount) or not (has_unit or amount.is_integer()):
         raise _refusal(given, "size", "4096B, 512KiB, 64MiB or 1.5GB")
-    return math.ceil(round(amount, 9 if amount < 1e6 else 3))  # 1.1kB is not 1101 bytes
+    # Round off floating-point error first, or ceil() would turn 1.1kB into 1101 bytes.
+    return math.ceil(round(amount, 9 if amount < 1e6 else 3))
 
 
 def format_duration(seconds: float) -> str:
-    """Return a duration in the largest unit that divides it."""
+    """Format a duration in the largest unit that gives a whole number."""
     for name in ("d", "h", "m", "s", "ms"):
         count = seconds * 1000 / _MILLISECONDS[name]
         if count >= 1 and count.is_integer():
@@ -65,7 +66,7 @@ def format_duration(seconds: float) -> str:
 
 
 def format_size(size: int) -> str:
-    """Return a size in the largest unit that divides it."""
+    """Format a size in the largest unit that gives a whole number."""
     for name in ("TiB", "GiB", "MiB", "KiB"):
         if size and size % _BYTES[name.lower()] == 0:
             return f"{size // _BYTES[name.lower()]} {name}"
@@ -73,7 +74,7 @@ def format_size(size: int) -> str:
 
 
 def _amount(given: object, unit: str, units: Mapping[str, int], terms_max: int) -> float | None:
-    """Return ``given`` in ``unit``; None if it is malformed or negative."""
+    """Convert ``given`` to a number of ``unit``; return None if it is malformed or negative."""
     if isinstance(given, bool) or not isinstance(given, str | int | float):
         return None
     try:
@@ -90,7 +91,7 @@ def _amount(given: object, unit: str, units: Mapping[str, int], terms_max: int) 
         except (KeyError, ValueError):
             return None
         return total / units[unit.lower()]
-    return amount if amount >= 0 else None  # also refuses NaN
+    return amount if amount >= 0 else None  # also rejects NaN
 
 
 def _refusal(given: object, kind: str, examples: str) -> ValueError:

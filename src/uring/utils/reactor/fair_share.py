@@ -1,8 +1,9 @@
-"""Fair sharing of the reactor thread among clients.
+"""Shares the reactor thread fairly among clients.
 
-A client with many requests is served for a short slice of time, then the next one.  New clients
-take precedence.  The time for all clients is limited, so that peers and timers are not delayed.  No
-request is refused: the sockets of waiting clients are not read, which slows these clients down.
+Busy clients are served round-robin, each for a short time slice, and new clients go first.  The
+total time for clients in each reactor iteration is limited, so that peer messages and timers are
+not delayed.  No request is rejected: a waiting client's socket is simply not read, which applies
+backpressure.
 """
 
 from __future__ import annotations
@@ -14,36 +15,36 @@ from typing import Any
 from attrs import define, field
 
 ITERATION_SECONDS = 0.01
-"""The time for all clients in one iteration of the reactor: a tenth of a heartbeat."""
+"""The time budget for all clients in one reactor iteration: a tenth of the heartbeat interval."""
 WAITING_SECONDS = ITERATION_SECONDS / 2
-"""The part of that time for waiting clients; the rest is for new requests."""
+"""The part of the budget for clients that are queued.  The rest is left for new requests."""
 SLICE_SECONDS = 0.001
-"""The time for one client while others wait: about 30 small requests."""
+"""One client's time slice while others are waiting, enough for about 30 small requests."""
 
 
 @define(eq=False)
 class FairShare:
-    """The time that clients may use.
+    """Tracks the reactor time that clients use, and queues clients that exceed their share.
 
-    Work for a client starts with :meth:`enter` and ends with :meth:`leave`.  If ``enter`` returns
-    False, or :attr:`is_over` becomes true, the remaining work is passed to :meth:`later`.
+    Bracket any work for a client with :meth:`enter` and :meth:`leave`.  If ``enter`` returns False,
+    or :attr:`is_over` becomes true, pass the remaining work to :meth:`later`.
     """
 
     _clock: Any
     _spent: float = field(default=0.0, init=False)
-    """The time used since :meth:`_serve_waiting`."""
+    """The seconds spent on clients since :meth:`_serve_waiting` last reset the budget."""
     _depth: int = field(default=0, init=False)
     _began: float = field(default=0.0, init=False)
     _end: float = field(default=0.0, init=False)
-    """The end of the current slice."""
+    """The time at which the current client's slice ends."""
     _new: deque[Callable[[], None]] = field(factory=deque, init=False)
-    """The clients that wait for their first slice."""
+    """Callbacks of the clients that are waiting for their first slice."""
     _waiting: deque[Callable[[], None]] = field(factory=deque, init=False)
-    """The clients that wait for another slice."""
+    """Callbacks of the clients that have used up a slice and are waiting for another."""
     _is_called: bool = field(default=False, init=False)
 
     def enter(self) -> bool:
-        """Start work for a client, possibly nested; False if it has to wait."""
+        """Start work for a client, or return False if it must wait.  Calls may be nested."""
         now = self._clock.seconds()
         if not self._depth:
             left = ITERATION_SECONDS - self._spent
@@ -61,17 +62,18 @@ class FairShare:
         self._depth -= 1
         if not self._depth:
             self._spent += self._clock.seconds() - self._began
-            # Short iterations need no call that starts the next one.  Their times add up.
+            # Schedule a reset only once half of the budget is spent.  Until then, the times of
+            # short iterations just accumulate, which saves a delayed call in each of them.
             if self._spent >= ITERATION_SECONDS / 2:
                 self._schedule()
 
     @property
     def is_over(self) -> bool:
-        """True if the slice of the current client has ended."""
+        """Whether the current client's time slice is used up."""
         return bool(self._clock.seconds() >= self._end)
 
     def later(self, go_on: Callable[[], None], is_new: bool) -> None:
-        """Call ``go_on`` when the client can have its first (``is_new``) or next slice."""
+        """Queue ``go_on`` to be called for the client's first slice (``is_new``) or next slice."""
         (self._new if is_new else self._waiting).append(go_on)
         self._schedule()
 
@@ -81,15 +83,17 @@ class FairShare:
             self._clock.callLater(0, self._serve_waiting)
 
     def _serve_waiting(self) -> None:
-        """Start a new iteration with the waiting clients."""
+        """Reset the budget, and serve the queued clients."""
         self._is_called = False
         self._spent = 0.0
         try:
             for queue in (self._new, self._waiting):
                 for _ in range(len(queue)):  # clients that need more time are appended again
-                    queue.popleft()()  # at least one, or new clients could starve the others
+                    # Serve at least one client per queue, so that new clients cannot starve the
+                    # others.
+                    queue.popleft()()
                     if self._spent >= WAITING_SECONDS:
                         break
-        finally:  # after an error in the work for one client, the others continue
+        finally:  # keep serving the other clients even if one callback raises
             if self._new or self._waiting:
                 self._schedule()

@@ -1,4 +1,4 @@
-"""The private parts of twisted.web's HTTP connection that a subclass needs, under public names."""
+"""Exposes the private parts of twisted.web's HTTPChannel that our subclass needs."""
 
 from __future__ import annotations
 
@@ -8,17 +8,19 @@ from twisted.web.http import HTTPChannel
 class ExtensibleChannel(HTTPChannel):
     @property
     def is_handling_request(self) -> bool:
-        """Whether a request waits for its response.  This stays true after the last response."""
+        """Whether a request awaits its response.  Stays true after a connection's final
+        response.
+        """
         return self._handlingRequest
 
     @property
     def is_transport_full(self) -> bool:
-        """Whether the client must read responses before it gets more."""
+        """Whether the send buffer is full, so that the client must read before more is sent."""
         return self._waitingForTransport
 
     @property
     def unparsed(self) -> bytes:
-        """The received data that is not a complete line yet, or follows a body."""
+        """Received data that is not parsed yet: an incomplete line, or whatever follows a body."""
         return self._buffer
 
     @unparsed.setter
@@ -27,7 +29,7 @@ class ExtensibleChannel(HTTPChannel):
 
     @property
     def announced_chunk_bytes(self) -> int:
-        """The length that the client has announced for the present chunk of a body."""
+        """The size that the client declared for the current chunk of a chunked request body."""
         return getattr(self._transferDecoder, "length", None) or 0
 
     def pause_reading(self) -> None:
@@ -37,7 +39,7 @@ class ExtensibleChannel(HTTPChannel):
         self._networkProducer.resumeProducing()
 
     def refuse_request(self) -> None:
-        """Answer a request that is not valid HTTP, and close the connection."""
+        """Respond to a request that is not valid HTTP, and close the connection."""
         super()._respondToBadRequestAndDisconnect()
 
     def _respondToBadRequestAndDisconnect(self) -> None:

@@ -1,4 +1,4 @@
-"""Finding the file behind an observer that ``twist`` or ``twistd`` has created."""
+"""Finds the file behind a log observer that ``twist`` or ``twistd`` has created."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from twisted.logger import FileLogObserver, FilteringLogObserver
 
 
 def file_observer(observer: Any) -> FileLogObserver | None:
-    """Return the observer that writes to a file, also if filters stand before it."""
+    """Unwrap any filters around ``observer``, and return it if it writes to a file."""
     while isinstance(observer, FilteringLogObserver):
         observer = observer._observer
     return observer if isinstance(observer, FileLogObserver) else None
 
 
 def is_terminal(observer: FileLogObserver) -> bool:
-    isatty = getattr(observer._outFile, "isatty", lambda: False)  # twistd's LogFile has none
+    isatty = getattr(observer._outFile, "isatty", lambda: False)  # twistd's LogFile lacks isatty
     return bool(isatty())

@@ -1,4 +1,4 @@
-"""Writing to a socket without waiting for the reactor."""
+"""Writes to a socket without waiting for the next reactor iteration."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ from twisted.internet.tcp import Connection
 
 
 def unsent_bytes(transport: Any) -> int:
-    """Return the size of the data that the socket has not accepted yet."""
+    """Return the number of bytes that Twisted has buffered but not yet written to the socket."""
     size: int = len(transport.dataBuffer) - transport.offset + transport._tempDataLen
     return size
 
 
 def write_now(transport: Any, data: bytes) -> None:
-    """Write ``data`` at once if no other data is waiting.
+    """Write ``data`` to the socket immediately, unless other data is already buffered.
 
-    Twisted buffers all data until the next iteration of the reactor, which needs two more system
-    calls for each small reply.  Data that the socket does not accept, and all data of transports
-    other than plain TCP connections, is written by Twisted as usual.
+    Twisted normally buffers all writes until the next reactor iteration, which costs two extra
+    system calls for each small reply.  Anything that the socket does not accept goes through
+    Twisted's buffer as usual, as does all data for transports other than plain TCP.
     """
     if (
-        # Wrappers such as TLS forward attributes, so only the type shows a plain connection.
+        # Check the type, because wrappers such as TLS forward attributes to the real connection.
         isinstance(transport, Connection)
-        and not transport.TLS  # the data would not be encrypted
+        and not transport.TLS  # writing directly would bypass encryption
         and transport.dataBuffer == b""
         and not transport._tempDataBuffer
         and transport.connected

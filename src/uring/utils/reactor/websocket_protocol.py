@@ -1,4 +1,4 @@
-"""The private parts of autobahn's WebSocket server that a subclass needs, under public names."""
+"""Exposes the private parts of autobahn's WebSocket server that our subclass needs."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from autobahn.twisted.websocket import WebSocketServerProtocol
 
 
 class ExtensibleProtocol(WebSocketServerProtocol):  # type: ignore[misc]
-    """A subclass gets all data in ``dataReceived``, and passes on what it does not parse itself."""
+    """Sends all data to ``dataReceived``; pass what you do not handle to ``parse_frames``."""
 
     def parse_frames(self, data: bytes) -> None:
         super()._dataReceived(data)
@@ -15,11 +15,11 @@ class ExtensibleProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         self.dataReceived(data)
 
     def fail_connection(self, code: int, reason: str) -> None:
-        """Close the connection because the client has broken a rule (RFC 6455, 7.1.7)."""
+        """Close the connection because the client violated the protocol (RFC 6455, 7.1.7)."""
         self._fail_connection(code, reason)
 
     def close_transport(self, abort: bool) -> None:
-        """Is called to end the TCP connection; without ``abort``, waiting data is sent first."""
+        """Hook for closing the TCP connection.  Unless ``abort``, buffered data is sent first."""
         super()._closeConnection(abort)
 
     def _closeConnection(self, abort: bool = False) -> None:

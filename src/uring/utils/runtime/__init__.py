@@ -1,9 +1,10 @@
-"""Input and output for the client, the command line and the engine for etcd, in any event loop.
+"""I/O that works in any event loop, for the client, the command line and the etcd engine.
 
-Start with ``base.py``, the interface of an event loop.  ``twisted.py``, ``asyncio.py`` and
-``threaded.py`` implement it, and each imports only its own framework.  ``thread_pool.py`` reuses
-threads.
+Start with ``base.py``, which defines the event loop interface, called a *runtime*.  ``twisted.py``,
+``asyncio.py`` and ``threaded.py`` implement it, and each imports only its own framework.
+``thread_pool.py`` reuses threads.
 
-``network.py`` has the interfaces of connections.  ``connector.py`` opens them, ``tls_stream.py``
-encrypts them, and ``http.py`` sends requests over them, all in the same way for each loop.
+``network.py`` defines the connection interfaces.  ``connector.py`` opens connections,
+``tls_stream.py`` encrypts them, and ``http.py`` sends requests over them.  These work the same way
+in every runtime.
 """

@@ -1,4 +1,4 @@
-"""The runtime in asyncio, which uses whichever loop is running."""
+"""The asyncio runtime, which uses whichever event loop is currently running."""
 
 from __future__ import annotations
 
@@ -21,11 +21,14 @@ from uring.utils.runtime.standard_log import StandardLog
 READ_BYTES = 1 << 16
 
 _tasks: set[asyncio.Future[Any]] = set()
-"""A loop has only weak references to its tasks."""
+"""Strong references to running tasks. asyncio holds only weak ones, so they could be collected."""
 
 
 class _Protocol(asyncio.BufferedProtocol):
-    """A plain protocol would get 256 KiB for each read, which costs three more system calls."""
+    """Reads into a reused buffer.
+
+    A plain Protocol allocates 256 KiB for each read, which costs three extra system calls.
+    """
 
     def __init__(self, receiver: Receiver) -> None:
         self._receiver = receiver
@@ -40,7 +43,7 @@ class _Protocol(asyncio.BufferedProtocol):
 
 
 class _Stream:
-    """Drops data after the end of the connection, at which uvloop's transport would raise."""
+    """Wraps a transport to ignore writes after it has closed, for which uvloop would raise."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
@@ -64,7 +67,7 @@ class _AsyncioNetwork(SocketNetwork):
 
 
 class _RealTimer:
-    """A timer in a thread: leases expire in real time, also while a test has frozen the clock."""
+    """A thread-based timer, for when a test has frozen the clock but leases still expire."""
 
     def __init__(self, seconds: float, function: Callable[[], object]) -> None:
         self._function = function
@@ -123,7 +126,8 @@ class AsyncioRuntime(Runtime):
         return sigterm.handled(partial(self.threadsafe(), stop))
 
     def current_loop(self) -> Hashable:
-        return asyncio._get_running_loop()  # documented, and None instead of an error
+        # Despite the underscore, this is documented.  It returns None if no loop is running.
+        return asyncio._get_running_loop()
 
     def has_ended(self, loop: Any) -> bool:
         return loop is not None and loop.is_closed()
@@ -133,7 +137,9 @@ class AsyncioRuntime(Runtime):
             _call_in(loop, lambda: self.spawn(work()))
 
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
-        """``asyncio.run`` closes asynchronous generators after all tasks have ended."""
+        """Hook into ``asyncio.run``, which closes async generators after all tasks have
+        finished.
+        """
 
         async def lasting() -> AsyncIterator[None]:
             try:
@@ -149,7 +155,9 @@ class AsyncioRuntime(Runtime):
         return generator
 
     def shielded(self) -> AbstractContextManager[Any]:
-        """A cancel scope of anyio would cancel the task in each iteration of the loop."""
+        """Shield the block from anyio's cancel scopes, which cancel again on every loop
+        iteration.
+        """
         anyio = sys.modules.get("anyio")
         return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
 
@@ -158,7 +166,7 @@ class AsyncioRuntime(Runtime):
         return task is not None and task.cancelling() > 0
 
     def interrupt_on(self, loss: Any) -> Callable[[], bool]:
-        """The task is cancelled as by ``asyncio.timeout``."""
+        """Cancel the current task when ``loss`` resolves, the same way ``asyncio.timeout`` does."""
         task: Any = asyncio.current_task()
         others = task.cancelling()
         is_armed = True

@@ -1,10 +1,11 @@
-"""The interface of an event loop: time, futures, tasks, threads and connections.
+"""The abstract interface to an event loop: time, futures, tasks, threads and connections.
 
-Code that uses it must be correct in all runtimes:
+Code that uses a runtime must allow for these differences between the implementations:
 
-- A task may begin at once (Twisted) or later, and one that is cancelled early may never begin.
-- A waiter may continue within the call that wakes it (Twisted) or later, and may be cancelled in
-  between.  So keep results in a state, and use a :class:`Condition` only to say that it changed.
+- A task may start immediately (Twisted) or later.  If it is cancelled early, it may never start.
+- A waiter may resume inside the call that wakes it (Twisted) or later, and may be cancelled in
+  between.  So keep results in shared state, and use a :class:`Condition` only to signal that the
+  state has changed.
 - ``runtime.Cancelled`` is an Exception in Twisted, and a BaseException elsewhere.
 """
 
@@ -28,13 +29,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Ended: TypeAlias = Callable[[Any, BaseException | None], None]
-"""Gets the result of some work, or its error."""
+"""A completion callback, called with the work's result and its exception (None on success)."""
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 
 def monotonic() -> float:
-    """Read a monotonic clock, which on Linux also counts while the machine sleeps.
+    """Read a monotonic clock that, on Linux, keeps counting while the machine is suspended.
 
     Unlike ``time.monotonic``, it is not frozen by freezegun.
     """
@@ -43,11 +44,11 @@ def monotonic() -> float:
 
 class Cancellable(Protocol):
     def cancel(self) -> object:
-        """Cancel the timer or task; do nothing if it has ended."""
+        """Cancel the timer or task.  Do nothing if it has already finished."""
 
 
 class Future(Protocol[T]):
-    """A result for one waiter.  Cancelling the waiter cancels the future."""
+    """A pending result with a single waiter.  Cancelling the waiter cancels the future."""
 
     def done(self) -> bool: ...
     def cancel(self) -> object: ...
@@ -58,13 +59,13 @@ class Future(Protocol[T]):
 
 
 class Holder(Protocol):
-    """A partition, a leadership or a run of a schedule."""
+    """The object passed to a user's function: a partition, a leadership or a schedule's run."""
 
     async def _in_thread(self, function: Callable[[], T]) -> T: ...
 
 
 class Log(Protocol):
-    """A part of ``twisted.logger.Logger``: ``log.info("{name} is free", name=name)``."""
+    """A subset of ``twisted.logger.Logger``, used as ``log.info("{name} is free", name=name)``."""
 
     def debug(self, text: str, /, **fields: Any) -> None: ...
     def info(self, text: str, /, **fields: Any) -> None: ...
@@ -90,7 +91,7 @@ class Condition:
                 resolve(waiter, None)
 
     async def wait(self, timeout: float | None = None) -> None:
-        """Wait for the next :meth:`notify`, but for at most ``timeout`` seconds."""
+        """Wait for the next :meth:`notify`, or until ``timeout`` seconds have passed."""
         waiter: Future[None] = self._runtime.future()
         self._waiters[waiter] = None
         timer = None
@@ -104,7 +105,7 @@ class Condition:
                 timer.cancel()
 
     async def until(self, holds: Callable[[], object], timeout: float | None = None) -> bool:
-        """Wait until ``holds()`` is true, or for ``timeout`` seconds; return whether it is."""
+        """Wait until ``holds()`` is true.  Return False if ``timeout`` seconds pass first."""
         deadline = None if timeout is None else self._runtime.seconds() + timeout
         while not holds():
             left = None if deadline is None else deadline - self._runtime.seconds()
@@ -115,7 +116,7 @@ class Condition:
 
 
 class Task(Generic[T]):
-    """Work that runs by itself; see :meth:`Runtime.start`."""
+    """A coroutine that runs in the background; see :meth:`Runtime.start`."""
 
     __slots__ = ("_cancel", "_ended", "_on_end", "_result", "_runtime", "error", "is_done")
 
@@ -140,7 +141,7 @@ class Task(Generic[T]):
 
     @property
     def is_cancelled(self) -> bool:
-        """Whether the work has ended by a cancellation."""
+        """Whether the task finished by being cancelled."""
         return isinstance(self.error, self._runtime.Cancelled)
 
     def cancel(self) -> None:
@@ -148,21 +149,29 @@ class Task(Generic[T]):
             self._cancel()
 
     def result(self) -> T:
-        """Return the result of work that has ended, or raise its error."""
+        """Return the result of the finished task, or raise its exception."""
         if self.error is not None:
             raise self.error
         return self._result
 
     async def wait(self, timeout: float | None = None) -> bool:
-        """Wait for the end; return whether it has come.  A cancellation leaves the task alone."""
+        """Wait for the task, and return whether it finished.  Cancelling the wait spares
+        the task.
+        """
         return await self._ended.until(lambda: self.is_done, timeout)
 
     async def join(self) -> T:
-        """Return the result.  A cancellation is passed on, and raised when the work has ended."""
+        """Wait for the task's result.
+
+        If the caller is cancelled, cancel the task too, and re-raise once the task has finished.
+        """
         return await self._outlast(self.cancel)
 
     async def finish(self) -> T:
-        """Return the result.  A cancellation is only raised, when the work has ended by itself."""
+        """Wait for the task's result.
+
+        If the caller is cancelled, let the task run to completion, and only then re-raise.
+        """
         return await self._outlast(lambda: None)
 
     async def _outlast(self, on_cancel: Callable[[], None]) -> T:
@@ -181,90 +190,93 @@ class Task(Generic[T]):
 
 
 class Runtime(ABC):
-    """An event loop.  Only ``seconds`` and the result of ``threadsafe`` work in other threads."""
+    """An event loop.  Only ``seconds`` and the function from ``threadsafe`` are thread-safe."""
 
     Cancelled: type[BaseException]
     log: Log
     seconds: Callable[[], float] = staticmethod(monotonic)
     wall_time: Callable[[], float] = staticmethod(lambda: time.time())
-    """Reads the clock of the machine, which can be wrong, and can jump."""
+    """Reads the machine's wall clock, which may be wrong and may jump."""
     random_bytes: Callable[[int], bytes] = staticmethod(os.urandom)
     has_one_loop = False
-    """Whether ``threadsafe`` itself can be called in any thread."""
+    """Whether there is only one loop, so that ``threadsafe`` itself can be called from
+    any thread."""
     has_processes = True
-    """False if time is only simulated, so that there can be no witness."""
+    """Whether subprocesses such as the witness can be used; False with a simulated clock."""
     has_blocking_work = False
-    """Whether :meth:`call_work` needs a thread."""
+    """Whether user functions block, so that :meth:`call_work` must run them in a thread."""
 
     @abstractmethod
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable: ...
 
     @abstractmethod
     def call_soon(self, function: Callable[[], object]) -> None:
-        """Call ``function`` after everything that is ready to run now."""
+        """Call ``function`` after all callbacks that are already ready to run."""
 
     @abstractmethod
     def threadsafe(self) -> Callable[[Callable[[], object]], None]:
-        """Return a function by which other threads can let this loop call something."""
+        """Return a function that other threads can use to schedule a callback in this loop."""
 
     @abstractmethod
     def future(self) -> Future[Any]: ...
 
     @abstractmethod
     def drive(self, work: Awaitable[Any], ended: Ended) -> Callable[[], object]:
-        """Run ``work``, and then call ``ended``.  Return a function that cancels it."""
+        """Run ``work``, and call ``ended`` when it finishes.  Return a function that cancels it."""
 
     @abstractmethod
     def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
-        """Call ``read`` whenever the descriptor is readable.  Return a function that ends this."""
+        """Call ``read`` whenever ``descriptor`` is readable.  Return a function that stops this."""
 
     @abstractmethod
     def network(self, ca: str | None, certificate: tuple[str, str] | None = None) -> Network:
-        """Return a network that trusts the authorities in ``ca``, and presents ``certificate``."""
+        """Return a network that trusts the CAs in ``ca``, and uses the client ``certificate``."""
 
     @abstractmethod
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
-        """Call ``stop`` when the process is asked to end, which then waits for the block.
+        """Return a context manager that calls ``stop`` on SIGTERM, and delays exit until it ends.
 
-        Enter it before the first ``await`` of a call, while that is in the thread of the caller.
+        Enter it before a coroutine's first ``await``, while the coroutine is still running in the
+        caller's thread.
         """
 
     def uniform(self, low: float, high: float) -> float:
-        """Return a random number between ``low`` and ``high``.  This works in any thread."""
+        """Return a random number between ``low`` and ``high``.  This is thread-safe."""
         return low + (high - low) * int.from_bytes(self.random_bytes(4)) / 2**32
 
     def current_loop(self) -> Hashable:
-        """Identify the loop that runs now: each needs connections of its own."""
+        """Return an identifier of the running loop.  Each loop needs its own connections."""
         return None
 
     def has_ended(self, loop: Hashable) -> bool:
-        """Tell whether a result of :meth:`current_loop` will never run again."""
+        """Return whether ``loop``, from :meth:`current_loop`, will never run again."""
         return False
 
     def run_in(self, loop: Hashable, work: Callable[[], Awaitable[None]]) -> None:
-        """Start ``work`` in a result of :meth:`current_loop`, from any thread.
+        """Start ``work`` in ``loop``, from :meth:`current_loop`.  Can be called from any thread.
 
-        Only the blocking runtime waits for its end.
+        Only the blocking runtime waits for the work to finish.
         """
         self.threadsafe()(lambda: self.spawn(work()))
 
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
-        """Await ``close()`` when the loop ends, or when the result is garbage, if possible."""
+        """Try to await ``close()`` when the loop shuts down or the result is garbage collected."""
         return None
 
     def shielded(self) -> AbstractContextManager[Any]:
-        """Keep a framework from cancelling the present task again and again within the block."""
+        """Return a context manager that protects the current task from repeated cancellation."""
         return nullcontext()
 
     def interrupt_on(self, loss: Future[Any]) -> Callable[[], bool]:
-        """Cancel the present task when ``loss`` has a result, if the framework has tasks.
+        """Cancel the current task when ``loss`` resolves, if the framework has tasks.
 
-        Return a function that ends this, and tells whether the task was cancelled only for it.
+        Return a function that disarms this, and returns whether ``loss`` was the only reason for
+        the task's cancellation.
         """
         return lambda: False
 
     def is_cancelling(self) -> bool:
-        """Tell whether the present task must end by a cancellation, and not by another error."""
+        """Return whether the current task is being cancelled, and so must raise no other error."""
         return False
 
     def check_blocking(self, function: object) -> None:
@@ -281,7 +293,7 @@ class Runtime(ABC):
             raise TypeError(f"pass the function itself, as in run(work), and not {work!r}")
 
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
-        """Call a function of the user with ``holder``; return what waits for its end."""
+        """Call the user's function with ``holder``, and return an awaitable for its result."""
         running = work(holder)
         if not hasattr(running, "__await__"):
             raise TypeError(
@@ -291,11 +303,11 @@ class Runtime(ABC):
         return running
 
     def start(self, work: Awaitable[T], on_end: Callable[[], object] | None = None) -> Task[T]:
-        """Start work whose result or error the caller will look at."""
+        """Start ``work`` as a task.  The caller is responsible for checking its result or error."""
         return Task(self, work, on_end)
 
     def spawn(self, work: Awaitable[Any]) -> Cancellable:
-        """Start work that nobody waits for; log it if it fails."""
+        """Start fire-and-forget work, and log its exception if it fails."""
 
         def ended(result: Any, error: BaseException | None) -> None:
             if error is not None and not isinstance(error, self.Cancelled | GeneratorExit):
@@ -314,7 +326,9 @@ class Runtime(ABC):
         await Condition(self).wait(max(0.0, seconds))
 
     async def timeout(self, seconds: float, work: Awaitable[T]) -> T:
-        """Await ``work``; after ``seconds``, cancel it, and raise TimeoutError."""
+        """Await ``work``.  If it takes longer than ``seconds``, cancel it and raise
+        TimeoutError.
+        """
         task = self.start(work)
         is_late = False
 
@@ -338,9 +352,10 @@ class Runtime(ABC):
     def start_thread(
         self, function: Callable[[], Any], ended: Ended, start: InThread | None = None
     ) -> None:
-        """Call ``function`` in a thread of its own, and then ``ended`` in the loop.
+        """Call ``function`` in its own thread, and then call ``ended`` in the loop.
 
-        There is no limit: work that waits for a free thread would hold a lock, and do nothing.
+        The number of threads is deliberately unlimited.  Work that queued for a free thread would
+        hold its lock without making progress.
         """
         in_loop = self.threadsafe()
         context = contextvars.copy_context()
@@ -357,7 +372,7 @@ class Runtime(ABC):
         threading.Thread(target=run, name="uring-work", daemon=True).start()
 
     async def to_thread(self, function: Callable[[], T], start: InThread | None = None) -> T:
-        """Call ``function`` in a thread.  A cancellation is raised only after it has ended."""
+        """Call ``function`` in a thread.  Cancellation is deferred until the function returns."""
         outcome: list[Any] = []
         changed = Condition(self)
 
@@ -384,6 +399,6 @@ class _Cancel:
 
 
 def resolve(future: Future[T], result: T) -> None:
-    """Give ``future`` its result, unless it has one, or was cancelled."""
+    """Set the future's result, unless it is already done or cancelled."""
     if not future.done():
         future.set_result(result)

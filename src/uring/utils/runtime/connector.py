@@ -1,4 +1,4 @@
-"""Opens connections with a time-out, and with TLS if their endpoints ask for it."""
+"""Opens connections with a timeout, using TLS for https:// endpoints."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
     from uring.utils.inputs.certificate_renewal import Renewable
 
 Address: TypeAlias = tuple[int, Any]
-"""The family of a socket, and the address to connect it to."""
+"""A socket's address family, and the address to connect to."""
 
 
 class Connector(ABC):
-    """A :class:`uring.utils.runtime.network.Network`, for which each event loop provides plain TCP.
+    """Implements :class:`uring.utils.runtime.network.Network`; subclasses provide DNS and TCP.
 
-    The module ``ssl`` takes long to import, so only a secure connection imports it.
+    The ``ssl`` module is slow to import, so it is imported only for the first TLS connection.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class Connector(ABC):
         self._certificate = certificate
         self._contexts: Renewable[ssl.SSLContext] | None = None
         self._first = 0
-        """The address of each name to begin with."""
+        """The index of the address to try first when a host name resolves to several."""
 
     @abstractmethod
     async def _look_up(self, host: str, port: int) -> list[Address]:
@@ -63,7 +63,7 @@ class Connector(ABC):
         if endpoint.startswith(SECURE) and self._contexts is None:
             from uring.utils.runtime.tls_contexts import renewable_context
 
-            # Reading the authorities of the system would block the loop.
+            # Use a thread, because loading the system's CA certificates would block the event loop.
             load = partial(renewable_context, self._ca, self._certificate)
             self._contexts = await self._runtime.to_thread(load)
         addresses = _interleaved(found)
@@ -120,7 +120,7 @@ class Connector(ABC):
         return stream
 
     async def _names(self, endpoint: str, timeout: float) -> list[str]:
-        """Return the names in the certificate of a server."""
+        """Return the host names in the server's certificate, for use in an error message."""
         from uring.utils.runtime.tls_contexts import names_at
 
         found: Future[list[str]] = self._runtime.future()
@@ -140,7 +140,7 @@ class _Route(NamedTuple):
 
 
 class _Gate:
-    """A Receiver that keeps what arrives until its connection has won the race."""
+    """A Receiver that buffers events until its connection has won the Happy Eyeballs race."""
 
     def __init__(self) -> None:
         self._receiver: Receiver | None = None
@@ -165,7 +165,7 @@ class _Gate:
 
 
 def _interleaved(addresses: list[Address]) -> list[Address]:
-    """Let IPv6 and IPv4 take turns, because one of them may not work (RFC 8305, section 4)."""
+    """Alternate IPv6 and IPv4 addresses, in case one family is broken (RFC 8305, section 4)."""
     families: dict[int, list[Address]] = {}
     for address in dict.fromkeys(addresses):
         families.setdefault(address[0], []).append(address)

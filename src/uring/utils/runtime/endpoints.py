@@ -1,4 +1,4 @@
-"""The addresses of nodes, as people write them."""
+"""Parses and normalises endpoints: the node addresses that users give to clients."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ import re
 
 SECURE = "https://"
 ETCD = ("etcd://", "etcds://")
-"""The beginnings of the address of an etcd cluster."""
+"""The URL schemes that identify an etcd cluster."""
 DEFAULT_ENDPOINT = "127.0.0.1:8080"
-"""Where a node listens by default."""
+"""The address that a node listens on by default."""
 _ENDPOINT = re.compile(
     r"(?ai:http://|(https://))?(\[[0-9A-Fa-f:.%\w]+\]|[A-Za-z0-9._-]+):([0-9]{1,5})/?"
 )
 
 
 def endpoint(text: str) -> str:
-    """Return "host:port", or "https://host:port" for TLS.  Raises ValueError."""
+    """Normalise to "host:port", or "https://host:port" for TLS.  Raises ValueError if invalid."""
     found = _ENDPOINT.fullmatch(_in_ascii(text)) if isinstance(text, str) else None
     if found is None or int(found[3]) > 65535:
         raise ValueError(
@@ -26,7 +26,7 @@ def endpoint(text: str) -> str:
 
 
 def _in_ascii(text: str) -> str:
-    """Return an endpoint whose international name is in Punycode, as DNS knows it."""
+    """Convert an internationalised host name in an endpoint to Punycode, as DNS requires."""
     scheme, slashes, address = text.rpartition("//")
     host, colon, port = address.rpartition(":")
     try:
@@ -40,6 +40,6 @@ def _in_ascii(text: str) -> str:
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """Split a result of :func:`endpoint`; an IPv6 address loses its brackets."""
+    """Split a normalised endpoint into host and port, removing an IPv6 address's brackets."""
     host, _, port = address.removeprefix(SECURE).rpartition(":")
     return host.strip("[]"), int(port)

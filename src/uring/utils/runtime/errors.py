@@ -1,4 +1,4 @@
-"""Errors of connections that cannot be opened.  Programs import them from the client."""
+"""Errors for connections that cannot be opened.  Programs import them from the client package."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ _REASONS = {
     "TCPTimedOutError": "no answer",
     "TimeoutError": "no answer",
 }
-"""Exceptions of Twisted and of the standard library, which use the same names in part."""
+"""Readable reasons by exception class name, covering both Twisted and the standard library."""
 
 
 def unreachable(endpoint: str, cause: BaseException) -> Unreachable:
@@ -75,7 +75,7 @@ def unreachable(endpoint: str, cause: BaseException) -> Unreachable:
 
 
 def most_informative(errors: Iterable[UringError]) -> UringError:
-    """Return the last answer of a server, or else the last failure of TLS, or the last error."""
+    """Pick the error to report: prefer server responses, then TLS failures, then the latest."""
 
     def rank(error: UringError) -> tuple[bool, bool]:
         return not isinstance(error, Unreachable), isinstance(error, TlsFailed)
@@ -84,7 +84,7 @@ def most_informative(errors: Iterable[UringError]) -> UringError:
 
 
 def none_reachable(failures: Sequence[UringError]) -> Unreachable:
-    """Return the exception for endpoints none of which can be reached, with what to do."""
+    """Return the error, with advice, for when none of the endpoints is reachable."""
     for failure in reversed(failures):
         if is_about_etcd(failure):
             return Unreachable(str(failure))
@@ -97,25 +97,28 @@ def none_reachable(failures: Sequence[UringError]) -> Unreachable:
 
 
 def etcd_unreachable(reasons: str) -> Unreachable:
-    """Return the exception for a cluster of etcd none of whose members can be reached."""
+    """Return the error for when no member of the etcd cluster is reachable."""
     return Unreachable(f"{_NO_MEMBER}: {reasons}")
 
 
 def is_about_etcd(error: Exception) -> bool:
-    """Recognise the result of :func:`etcd_unreachable`, which a reply carries only as a text."""
+    """Return whether ``error`` came from :func:`etcd_unreachable`.
+
+    This matches on the message, because a reply carries the distinction only as text.
+    """
     return isinstance(error, Unreachable) and str(error).startswith(_NO_MEMBER)
 
 
 def refuses_certificate(reason: str) -> bool:
-    """Tell whether OpenSSL's ``reason`` is a server's alert about the client's certificate."""
+    """Return whether OpenSSL's ``reason`` is a server alert rejecting the client's certificate."""
     _, _, alert = reason.lower().replace("_", " ").partition("alert ")
     return "certificate" in alert or alert.startswith(("unknown ca", "decrypt error"))
 
 
 def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFailed:
-    """Return the error for a failed TLS handshake; ``reason`` is OpenSSL's.
+    """Return the error for a failed TLS handshake, given OpenSSL's ``reason``.
 
-    ``names`` are those in the certificate of the node.
+    ``names`` are the host names in the node's certificate.
     """
     if "mismatch" in reason:
         shown = f": {', '.join(names)!r:.500}" if names else ""
@@ -143,16 +146,17 @@ def tls_failed(endpoint: str, reason: str, names: Sequence[str] = ()) -> TlsFail
 
 
 def standard_tls_failure(endpoint: str, cause: BaseException | None) -> TlsFailed | None:
-    """Return the error for an exception of the module ``ssl``, unless the connection was closed."""
+    """Convert an ``ssl`` exception to TlsFailed.  Return None for EOF and for other exceptions."""
     reason = getattr(cause, "verify_message", None) or getattr(cause, "reason", None)
     is_tls = type(cause).__module__ == "ssl" and reason and "EOF" not in reason
     return tls_failed(endpoint, str(reason)) if is_tls else None
 
 
 def refused_certificate(endpoint: str, cause: BaseException | None) -> TlsFailed | None:
-    """Return the error if a request has failed because the node refused the client's certificate.
+    """Return the error if a request failed because the node rejected the client's certificate.
 
-    In TLS 1.3, the client learns this only when it reads.  The node has not seen the request.
+    With TLS 1.3, the client learns of the rejection only on its first read, after it has sent the
+    request.  The node has not seen the request.
     """
     found = standard_tls_failure(endpoint, cause)
     return found if isinstance(found, CertificateRefused) else None

@@ -1,4 +1,4 @@
-"""Attempts that begin one after the other, and of which the first success counts (RFC 8305)."""
+"""Runs staggered concurrent attempts and takes the first success (Happy Eyeballs, RFC 8305)."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ from uring.utils.runtime.step_timer import StepTimer
 T = TypeVar("T")
 
 DELAY_SECONDS = 0.25
-"""The time after which the next attempt begins, as RFC 8305 recommends."""
+"""The delay before the next attempt starts, as recommended by RFC 8305."""
 HEDGE_SECONDS_MAX = 2.0
 STEP_SECONDS = 0.05
-"""A process that is behind with its work has not read the answers yet, and further attempts would
-only add to that work.  So delays pass in steps of this length."""
+"""The step size in which delays are measured (see :class:`StepTimer`).
+
+An overloaded process may simply not have read its responses yet, and further attempts would only
+add to its load.  Counting in steps stretches the delay when the event loop lags.
+"""
 
 
 async def race(
@@ -28,11 +31,12 @@ async def race(
     discard: Callable[[T], object] = lambda result: None,
     repeat: bool = False,
 ) -> T:
-    """Return the first result, and cancel the other attempts; ``discard`` gets further results.
+    """Return the first successful attempt's result, and cancel the other attempts.
 
-    Each attempt begins when the one before it has raised Unavailable, or has taken ``delay``
-    seconds.  Any other error ends the race, and so does a failure of all attempts.  Until then,
-    ``repeat`` lets a failed attempt begin again after ``delay``.
+    Each attempt starts when the previous one has raised Unavailable or has run for ``delay``
+    seconds.  Any other error ends the race, as does the failure of all attempts.  Until then,
+    ``repeat`` restarts each failed attempt after ``delay``.  If a losing attempt succeeds too, its
+    result is passed to ``discard``.
     """
     if len(attempts) == 1:
         return await attempts[0]()
@@ -70,10 +74,11 @@ async def hedge(
     delay: float,
     discard: Callable[[T], object],
 ) -> T:
-    """Await ``attempt()``.  While that hangs, make further attempts, and return the first result.
+    """Await ``attempt()``, starting backup attempts while it hangs, and return the first result.
 
-    The first further one begins after ``delay`` seconds, and each replaces the one before it.  The
-    delay doubles up to HEDGE_SECONDS_MAX.  Their Unavailable is ignored.
+    The first backup starts after ``delay`` seconds, and each later one replaces the previous
+    backup.  The delay doubles up to HEDGE_SECONDS_MAX.  If a backup raises Unavailable, the error
+    is ignored.
     """
     running = _Attempts(runtime, discard)
     try:
@@ -97,7 +102,7 @@ async def hedge(
 
 
 class _Attempts(Generic[T]):
-    """The attempts that are scheduled, or have begun and whose outcome nobody has taken."""
+    """Tracks attempts that are scheduled, running, or finished but not yet collected."""
 
     def __init__(self, runtime: Runtime, discard: Callable[[T], object]) -> None:
         self.changed = Condition(runtime)

@@ -1,4 +1,4 @@
-"""The HTTP/1.1 client, by h11.  Import it only when it is needed: h11 takes long to import."""
+"""An HTTP/1.1 client based on h11.  Import this module lazily, because h11 is slow to import."""
 
 from __future__ import annotations
 
@@ -19,10 +19,12 @@ from uring.utils.runtime.network import (
 )
 
 IDLE_MAX = 16
-"""Connections that are kept for the next request, for each endpoint."""
+"""The maximum number of idle keep-alive connections per endpoint."""
 STALE_SECONDS = 1.5
-"""A firewall may have forgotten a connection that was kept.  If a GET has no response on it after
-this time, it is sent again on a new one."""
+"""How long a GET waits for a response on a reused connection before retrying on a new one.
+
+A firewall may have silently dropped the connection while it was idle.
+"""
 
 
 class _Connection:
@@ -45,7 +47,8 @@ class _Connection:
 
     def data_received(self, data: bytes) -> None:
         self._on_data()
-        if self.http.our_state is h11.IDLE:  # such as a proxy's 408 before it closes
+        # Data on an idle connection, such as a proxy's 408 before it closes, makes it unusable.
+        if self.http.our_state is h11.IDLE:
             self.is_open = False
             self.stream.abort()
         self.http.receive_data(data)
@@ -59,7 +62,7 @@ class _Connection:
 
 
 class HttpClient:
-    """See ``network.Http``.  ``on_data`` is called when any bytes arrive."""
+    """Implements ``network.Http``.  ``on_data`` is called whenever any bytes arrive."""
 
     def __init__(
         self, runtime: Runtime, network: Route, on_data: Callable[[], None] = lambda: None
@@ -133,7 +136,7 @@ class HttpClient:
         return connection
 
     def _keep(self, endpoint: str, connection: _Connection) -> None:
-        """Keep a connection for the next request, or close it."""
+        """Return a connection to the idle pool, or close it if it cannot be reused."""
         http = connection.http
         idle = self._idle.setdefault(endpoint, [])
         if http.our_state is http.their_state is h11.DONE and len(idle) < IDLE_MAX:
@@ -158,7 +161,9 @@ class HttpClient:
                 deadline = self._runtime.seconds() + seconds_left()
                 size = len(connection.http.trailing_data[0])
                 await connection.changed.wait(max(0.0, seconds_left()))
-                if self._runtime.seconds() > deadline + READ_SECONDS:  # this process was paused
+                # Waking up this late means that the process was paused.  Read any response that
+                # arrived meanwhile before reporting a timeout.
+                if self._runtime.seconds() > deadline + READ_SECONDS:
                     await connection.changed.wait(READ_SECONDS)
                 is_silent = connection.is_open and size == len(connection.http.trailing_data[0])
                 if is_silent and self._runtime.seconds() >= deadline:
@@ -175,4 +180,4 @@ class HttpClient:
 
 
 class _Late(TimeoutError):
-    """The time for an answer is over."""
+    """The deadline for the response has passed."""

@@ -1,4 +1,4 @@
-"""Finds out what gevent and freezegun have replaced in the standard library."""
+"""Detects and works around the standard library patches of gevent and freezegun."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from typing import Any
 
 
 def is_time_frozen() -> bool:
-    """Tell whether ``time.monotonic`` was replaced, so that the timers of asyncio may not fire."""
+    """Return whether ``time.monotonic`` is patched, in which case asyncio's timers may not fire."""
     return not isinstance(time.monotonic, BuiltinFunctionType)
 
 
 def has_gevent_without_threads() -> bool:
-    """Tell whether gevent has patched sockets or selectors, while threads are still real.
+    """Return whether gevent has patched sockets or selectors, but not threading.
 
-    Its objects then belong to the hub of one thread, so the client's threads cannot share them.
+    The patched objects are then tied to one thread's gevent hub, so the client's threads cannot
+    share them.
     """
     monkey = sys.modules.get("gevent.monkey")
     return (
@@ -28,7 +29,7 @@ def has_gevent_without_threads() -> bool:
 
 
 def for_threads(module: ModuleType, name: str) -> Any:
-    """Return an attribute of a module, in the version that works in all threads."""
+    """Return ``module.name``, bypassing gevent's patch if it would not work across threads."""
     if has_gevent_without_threads():
         return sys.modules["gevent.monkey"].get_original(module.__name__, name)
     return getattr(module, name)
@@ -40,7 +41,7 @@ def new_selector() -> selectors.BaseSelector:
         return selectors.DefaultSelector()
     import select
 
-    class NativeSelector(selectors.PollSelector):  # gevent removes epoll
+    class NativeSelector(selectors.PollSelector):  # gevent's patching removes epoll
         _selector_cls = for_threads(select, "poll")
 
     return NativeSelector()

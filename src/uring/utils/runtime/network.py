@@ -1,4 +1,4 @@
-"""The interfaces of connections, and of requests by HTTP."""
+"""The interfaces for connections and HTTP requests."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 CONNECT_SECONDS = 3.0
-"""Time-out for a connection: a machine that is switched off does not answer at all."""
+"""The connection timeout.  It is needed because a powered-off machine never responds."""
 READ_SECONDS = 0.1
-"""The time in which a process reads what has arrived while it was paused."""
+"""The grace period in which a process that was paused reads the data that arrived meanwhile."""
 
 
 class Stream(Protocol):
-    """A connection.  The methods are those of asyncio's transports."""
+    """The sending side of a connection.  The methods behave like those of an asyncio transport."""
 
     def write(self, data: bytes, /) -> None: ...
     def close(self) -> None: ...
@@ -20,27 +20,27 @@ class Stream(Protocol):
 
 
 class Receiver(Protocol):
-    """Gets what arrives on a connection."""
+    """The callbacks for a connection's incoming data and its closing."""
 
     def data_received(self, data: bytes, /) -> None: ...
     def connection_lost(self, error: BaseException | None, /) -> None: ...
 
 
 class Route(Protocol):
-    """Opens connections."""
+    """A way to open connections, either to one fixed address or to any address of a host."""
 
     async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
         """Open a connection, with TLS for https://.  Raises Unreachable."""
 
 
 class Network(Route, Protocol):
-    """Opens each connection at the first address of its endpoint that accepts it."""
+    """Connects to an endpoint through the first of its addresses that accepts the connection."""
 
     async def routes(self, endpoint: str, timeout: float) -> Sequence[Route]:
-        """Look up the name, and return a route to each of its addresses.  Raises Unreachable."""
+        """Resolve the host name, and return a route for each address.  Raises Unreachable."""
 
     def rotate(self) -> None:
-        """Let new connections begin with the next address of each host name."""
+        """Make future connections try each host name's next address first."""
 
 
 class Response(NamedTuple):
@@ -50,11 +50,11 @@ class Response(NamedTuple):
 
 
 class NoResponse(Exception):
-    """A request may have arrived, but its response has not, or only in part."""
+    """The request may have reached the server, but no complete response was received."""
 
 
 class Http(Protocol):
-    """Sends requests over persistent connections, and never repeats one with an effect."""
+    """Sends requests over persistent connections.  It never resends a request with side effects."""
 
     async def request(
         self,
@@ -66,14 +66,15 @@ class Http(Protocol):
         limit: float,
         write: Callable[[bytes], object] | None = None,
     ) -> Response:
-        """Return the response within ``limit`` seconds.  Raises Unreachable or NoResponse.
+        """Send a request and return its response within ``limit`` seconds.
 
-        ``write`` gets the body in pieces if the status is 200, and ``limit`` then applies to each
-        piece.  An exception of ``write`` ends the request.
+        If ``write`` is given and the status is 200, the body is streamed to ``write``, and
+        ``limit`` applies to each chunk.  An exception from ``write`` aborts the request.  Raises
+        Unreachable or NoResponse.
         """
 
     def close_idle(self) -> object:
-        """Begin to close the connections that were kept for the next request."""
+        """Start closing the idle keep-alive connections."""
 
     async def close(self) -> None:
-        """Close the idle connections, and wait for their end."""
+        """Close the idle connections, and wait until they are closed."""

@@ -1,14 +1,15 @@
 """The event loop of the blocking client.
 
-A background thread waits for sockets and timers.  Callers do not hand their work over to it: they
-take the loop's mutex, and run the client until it has sent their request.  This saves one switch
-between threads for each call.  Calls that must survive a signal are the exception.
+A background thread waits for sockets and timers.  Callers do not hand their work to that thread.
+Instead, they take the loop's mutex and run the client's code themselves until their request has
+been sent, which saves one thread switch per call.  The exception is calls that a signal must not
+interrupt.
 
-asyncio's loop cannot be used for this, nor under gevent, where all greenlets would see it as their
-running loop.  Locks, threads and selectors are looked up when they are used, because gevent may
-replace them after this module was imported.
+asyncio's loop does not allow this, and is also unsuitable under gevent, where every greenlet would
+see it as its running loop.  Locks, threads and selectors are looked up at the time of use, because
+gevent may patch them after this module is imported.
 
-When the interpreter shuts down, there may be no background thread.  Callers then run the loop
+During interpreter shutdown, there may be no background thread.  Callers then run the loop
 themselves while they wait.
 """
 
@@ -36,9 +37,9 @@ from uring.utils.runtime.network import Receiver
 T = TypeVar("T")
 
 IDLE_SECONDS = 1.0
-"""The thread ends after this time without sockets and timers."""
+"""The background thread exits after this long without any sockets or timers."""
 EXIT_SECONDS = 3.0
-"""The time that all finalizers together may wait for the client at the end of the interpreter."""
+"""The total time that finalizers may wait for the client during interpreter shutdown."""
 _POLL_SECONDS = 0.002
 _SIGNAL_SECONDS = 1.0
 _CANCELLED_MAX = 1000
@@ -60,12 +61,12 @@ class Timer:
 
 
 class SelectorLoop:
-    """Other threads use it only through :meth:`call` and :meth:`call_from_thread`."""
+    """The event loop.  Other threads must go through :meth:`call` or :meth:`call_from_thread`."""
 
     def __init__(self, log: Log) -> None:
         self.pid = os.getpid()
         self._is_busy = False
-        """Whether the thread that has the mutex is within :meth:`call`."""
+        """Whether the thread that holds the mutex is inside :meth:`call`."""
         self._log = log
         self._mutex = threading.RLock()
         self._ready: deque[Callable[[], object]] = deque()
@@ -79,26 +80,29 @@ class SelectorLoop:
         self._bell.setblocking(False)
         self._selector.register(self._alarm, selectors.EVENT_READ, self._woken)
         self._blocks_greenlets = has_gevent_without_threads()
-        """Whether waiting for a lock would stop the other greenlets of the thread."""
+        """Whether blocking on a lock would also block the thread's other greenlets."""
         self._own_threads: set[int] = set()
-        """The background thread; there can be two for a moment."""
+        """The background thread's ID.  An exiting thread and its successor can briefly overlap."""
         self._starting: set[threading.Thread] = set()
-        """The threads that have not begun their work.  Their starter may have the mutex."""
+        """Threads that are still starting up.  The thread that starts them may be holding the
+        mutex."""
         self._is_running = False
         self._lacks_thread = False
         self._gives_up_at = math.inf
         self._wakes_at = 0.0
-        """The end of the thread's present wait; 0 if it does not wait."""
+        """The time at which the background thread's current wait ends; 0 if it is not waiting."""
         self.is_abandoned = False
 
     def call(self, function: Callable[[], T]) -> T:
-        """Call ``function`` with the mutex, and then the callbacks that have become ready.
+        """Call ``function`` while holding the mutex, and then run the callbacks that are ready.
 
-        As a context manager, this would keep the mutex if a signal handler raised an exception at
-        the beginning of ``__exit__``.
+        This is deliberately not a context manager: if a signal handler raised an exception at the
+        start of ``__exit__``, the mutex would never be released.
         """
         if self._is_starting():
-            return function()  # a finalizer; the thread that has the mutex waits for this one
+            # A finalizer is running in a thread that is still starting.  The mutex's holder is
+            # waiting for that thread, so taking the mutex would deadlock.
+            return function()
         self._take_over_at_exit()
         with self._mutex:
             if self._is_busy:
@@ -111,7 +115,7 @@ class SelectorLoop:
                     self._run_ready()
             finally:
                 self._is_busy = False
-                if self._ready:  # a signal has interrupted the caller
+                if self._ready:  # a signal interrupted us, so let the background thread finish
                     self._ring()
 
     def _run_ready(self) -> None:
@@ -122,9 +126,10 @@ class SelectorLoop:
                 self._log.failure("a client callback failed")
 
     def is_caller(self) -> bool:
-        """Tell whether the present thread must not wait, because the loop needs it.
+        """Return whether the current thread is running the loop, so that waiting would deadlock.
 
-        This concerns callbacks, and the finalizers and signal handlers that interrupt the loop.
+        This is the case in callbacks, and in finalizers and signal handlers that interrupt the
+        loop.
         """
         self._take_over_at_exit()
         if threading.get_ident() in self._own_threads or self._is_starting():
@@ -138,9 +143,10 @@ class SelectorLoop:
         )
 
     def _take_over_at_exit(self) -> None:
-        """Continue without the other threads, which the interpreter stops wherever they are.
+        """At interpreter shutdown, reset the loop so that it works without the other threads.
 
-        If one of them was within :meth:`call`, the loop stays busy, and nobody waits for it.
+        The interpreter stops those threads wherever they are, possibly holding the mutex.  If one
+        was inside :meth:`call`, the loop remains marked as busy, so that nobody waits for it.
         """
         if sys.is_finalizing() and self._gives_up_at == math.inf:
             self._gives_up_at = monotonic() + EXIT_SECONDS
@@ -150,14 +156,15 @@ class SelectorLoop:
             self._lacks_thread = True
 
     def wait(self, ended: threading.Lock, timeout: float = math.inf) -> None:
-        """Wait until a callback releases ``ended``, or for ``timeout`` seconds.
+        """Wait until a callback releases the lock ``ended``, or for ``timeout`` seconds.
 
-        Raises RuntimeError when the time for finalizers at the interpreter's end is over.
+        Raises RuntimeError if the interpreter is shutting down and ``EXIT_SECONDS`` have passed.
         """
         if not (self._lacks_thread or self._blocks_greenlets):
             if threading.get_ident() == threading.main_thread().ident:
-                # Python runs a signal's handler only after the wait if the signal arrives just
-                # before the wait begins, or reaches another thread.
+                # Wake up periodically to let signal handlers run.  If a signal arrives just before
+                # the wait, or is delivered to another thread, Python runs its handler only after
+                # the wait.
                 while timeout > _SIGNAL_SECONDS:
                     if ended.acquire(timeout=_SIGNAL_SECONDS):
                         return
@@ -174,7 +181,7 @@ class SelectorLoop:
                 sys.modules["gevent"].sleep(_POLL_SECONDS)
 
     def start_thread(self, run: Callable[[], None], is_own: bool = False) -> bool:
-        """Call ``run`` in a new thread; return False if the interpreter does not allow it any more.
+        """Call ``run`` in a new thread.  Return False if interpreter shutdown prevents that.
 
         Raises RuntimeError if there are too many threads.
         """
@@ -188,7 +195,7 @@ class SelectorLoop:
             finally:
                 self._own_threads.discard(threading.get_ident())
 
-        if sys.is_finalizing():  # Python 3.11 would wait for the thread for ever
+        if sys.is_finalizing():  # in Python 3.11, thread.start() would hang forever
             return False
         name = "uring-client" if is_own else "uring-work"
         thread = threading.Thread(target=begin, name=name, daemon=True)
@@ -206,7 +213,7 @@ class SelectorLoop:
         self._ready.append(function)
 
     def call_from_thread(self, function: Callable[[], object]) -> None:
-        """Let the loop call ``function``.  Signal handlers and finalizers can use this as well."""
+        """Schedule ``function`` in the loop.  Safe in any thread, signal handler or finalizer."""
         if self.pid != os.getpid():
             return
         self._take_over_at_exit()
@@ -225,7 +232,7 @@ class SelectorLoop:
         return timer
 
     def watch(self, source: Any, events: int, on_ready: Callable[[int], None]) -> None:
-        """Call ``on_ready`` with the events that a socket or descriptor is ready for."""
+        """Call ``on_ready`` with the ready events whenever the socket or descriptor is ready."""
         try:
             self._selector.modify(source, events, on_ready)
         except KeyError:
@@ -241,8 +248,10 @@ class SelectorLoop:
         self._wake()
 
     def abandon(self) -> None:
-        """Close the descriptors in a forked child, without any effect on the parent."""
-        self.is_abandoned = True  # under gevent, the thread is a greenlet, which still exists
+        """In a forked child, close the inherited descriptors without affecting the parent."""
+        # Under gevent, the background thread is a greenlet that survives the fork, so tell it to
+        # stop.
+        self.is_abandoned = True
         self._selector.close()
         for each in (*self._sockets, self._alarm, self._bell):
             each.close()
@@ -255,7 +264,7 @@ class SelectorLoop:
             self._cancelled = 0
 
     def _wake(self) -> None:
-        """Let the thread look at the sockets and timers again."""
+        """Make the background thread recheck its sockets and timers, starting it if necessary."""
         if not self._is_running:
             self._is_running = self.start_thread(self._run, is_own=True)
             self._lacks_thread = not self._is_running
@@ -264,7 +273,7 @@ class SelectorLoop:
             self._ring()
 
     def _ring(self) -> None:
-        with suppress(OSError):  # it has been rung often enough, or this is a forked child
+        with suppress(OSError):  # the buffer is full of wake-ups, or this is a forked child
             self._bell.send(b"!")
 
     def _woken(self, events: int) -> None:
@@ -283,7 +292,9 @@ class SelectorLoop:
                 is_idle = due is None and len(self._selector.get_map()) == 1
                 if is_idle and was_idle and not events:
                     self._is_running = False
-                    self.call(lambda: None)  # another thread may have relied on this one just now
+                    # Run the ready callbacks once more.  Another thread may have just queued one,
+                    # expecting this thread to run it.
+                    self.call(lambda: None)
                     if not self._lacks_thread:
                         return
                     self._is_running = True
@@ -296,7 +307,7 @@ class SelectorLoop:
     def _select(self, seconds: float) -> list[tuple[selectors.SelectorKey, int]]:
         try:
             return self._selector.select(seconds)
-        except (OSError, ValueError):  # a socket was closed meanwhile
+        except (OSError, ValueError):  # a socket was closed concurrently
             return []
 
     def _dispatch(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
@@ -318,7 +329,7 @@ class SelectorLoop:
 
 
 class _Firing:
-    """Calls a timer, unless an earlier callback has cancelled it."""
+    """Calls an expired timer's function, unless an earlier callback has cancelled the timer."""
 
     def __init__(self, timer: Timer) -> None:
         self._timer = timer
@@ -382,7 +393,7 @@ class SelectorStream:
         except OSError as error:
             self.abort(error)
             return
-        except BaseException:  # after a signal, it is unknown what was sent
+        except BaseException:  # a signal interrupted send(), so we don't know what was sent
             self.abort()
             raise
         events = EVENT_READ | EVENT_WRITE if self._unsent else EVENT_READ

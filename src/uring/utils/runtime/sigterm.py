@@ -1,4 +1,4 @@
-"""A handler of SIGTERM that exists only while it is needed, and only in this process."""
+"""A SIGTERM handler that is installed only while needed, and is not inherited by forks."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _forking = threading.local()
 
 
 class _Handler:
-    """Stops the work, and then calls the handler that it has replaced, such as a web server's."""
+    """Stops the work, and then chains to the previous handler, such as a web server's."""
 
     def __init__(self, replaced: Any) -> None:
         self.replaced = replaced
@@ -25,14 +25,16 @@ class _Handler:
             stop()
         if callable(self.replaced):
             self.replaced(number, frame)
-        elif not stops:  # a web server has put this handler back after the work had ended
+        # A web server has reinstalled this handler after the work finished.  Restore the original
+        # disposition and raise the signal again.
+        elif not stops:
             signal.signal(number, self.replaced)
             signal.raise_signal(number)
 
 
 @contextmanager
 def handled(stop: Callable[[], object]) -> Iterator[None]:
-    """Let SIGTERM call ``stop`` within the block.  Only the main thread can install a handler."""
+    """Call ``stop`` on SIGTERM during the block.  Only the main thread can install the handler."""
     present = signal.getsignal(signal.SIGTERM)
     _stops.append(stop)
     if not isinstance(present, _Handler):
@@ -41,13 +43,13 @@ def handled(stop: Callable[[], object]) -> Iterator[None]:
     try:
         yield
     finally:
-        with suppress(ValueError):  # this is a forked child
+        with suppress(ValueError):  # a forked child has already cleared the list
             _stops.remove(stop)
         restore()
 
 
 def restore() -> None:
-    """Put the former handler back, if ours is not needed any more, and was not replaced."""
+    """Reinstall the previous handler if ours is still installed and is no longer needed."""
     present = signal.getsignal(signal.SIGTERM)
     if isinstance(present, _Handler) and not _stops:
         with suppress(ValueError):
@@ -55,7 +57,8 @@ def restore() -> None:
 
 
 def _before_fork() -> None:
-    # Python discards a signal that reaches a handler of the child before the child runs.
+    # Block SIGTERM during the fork.  Python discards a signal that reaches the child's inherited
+    # handler before the child starts to run Python code.
     _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]) if _stops else None
 
 

@@ -1,4 +1,4 @@
-"""TCP by the standard library, for asyncio and for blocking programs."""
+"""TCP connections based on standard library sockets, for the asyncio and blocking runtimes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ T = TypeVar("T")
 
 
 class SocketNetwork(Connector):
-    """Threads look up names and connect.  Nobody waits for one whose caller has given up."""
+    """Resolves names and connects in threads.  If the caller is cancelled, the thread is
+    abandoned.
+    """
 
     @abstractmethod
     async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
@@ -35,7 +37,9 @@ class SocketNetwork(Connector):
         return await self._attach(sock, receiver)
 
     async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
-        """Return the result of ``function``; ``discard`` gets it after a cancellation."""
+        """Call ``function`` in a thread.  If the caller is cancelled, pass the result to
+        ``discard``.
+        """
         returned: Future[T] = self._runtime.future()
         results: list[T] = []
 

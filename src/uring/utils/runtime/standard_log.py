@@ -1,4 +1,4 @@
-"""The messages of the client, for the module ``logging``."""
+"""Sends the client's log messages to the standard ``logging`` module."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A timer for timeouts that must not expire because this process was paused or busy."""
+"""A timer for timeouts that must not expire just because this process was paused or busy."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from uring.utils.runtime.base import Runtime
 
 
 class StepTimer:
-    """Calls ``function`` after ``seconds``, which pass in steps of at most ``step`` seconds.
+    """Calls ``function`` after ``seconds``, counted in steps of at most ``step`` seconds.
 
-    A pause counts as one step.  So the process reads the answers that arrived meanwhile, before it
-    blames a node for the delay.
+    However long the process is paused, the pause counts as only one step.  The process therefore
+    gets to read the responses that arrived meanwhile before it blames a node for the delay.
     """
 
     def __init__(

@@ -13,17 +13,17 @@ IDLE_SECONDS = 1.0
 
 
 class ReusedThreads:
-    """Threads that wait a moment for more work: starting one takes longer than a short job.
+    """An unbounded thread pool.  Idle threads linger, as starting one costs more than a short job.
 
-    Work never waits for a free thread.  The threads share one queue, so that one of them can do
-    several short jobs in a row, without a switch between threads for each.
+    Work never waits for a free thread.  The threads share one queue, so a single thread can run
+    several short jobs in a row without a thread switch for each.
     """
 
     def __init__(self, in_new_thread: InThread) -> None:
         self._in_new_thread = in_new_thread
         self._queue: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._idle: list[None] = []
-        """One element for each waiting thread for which no work is on its way."""
+        """One element per idle thread that no work has claimed yet; used as an atomic counter."""
 
     def run(self, work: Callable[[], None]) -> None:
         if not self._take_idle():
@@ -31,8 +31,8 @@ class ReusedThreads:
         self._queue.put(work)
 
     def prepare(self, seconds: float) -> None:
-        """Start a thread for work that will come within ``seconds``."""
-        with suppress(RuntimeError):  # there are too many threads, which the work will report
+        """Start a thread in advance for work that is expected within ``seconds``."""
+        with suppress(RuntimeError):  # too many threads; run() will raise the error later
             self._in_new_thread(partial(self._serve, seconds + IDLE_SECONDS))
             self._idle.append(None)
 

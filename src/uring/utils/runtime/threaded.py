@@ -1,4 +1,4 @@
-"""The runtime of the blocking client: one event loop for each process, which all threads share."""
+"""The blocking client's runtime: one event loop per process, shared by all threads."""
 
 from __future__ import annotations
 
@@ -23,23 +23,25 @@ from uring.utils.runtime.standard_log import StandardLog
 
 T = TypeVar("T")
 _BROKEN_SECONDS = 1.0
-"""How long to wait for work that a signal may have broken off."""
+"""How long to wait for work that a signal may have interrupted midway, and so may never finish."""
 _loops: dict[int, SelectorLoop] = {}
-"""The loop of this process, by its ID: some servers fork without running Python's hooks."""
+"""The event loop, keyed by process ID, because some servers fork without running Python's hooks."""
 
 
 class _Cancelled(BaseException):
-    """Ends a task.  Callers see CancelledError of ``concurrent.futures`` instead."""
+    """Raised inside a cancelled task.  Callers see ``concurrent.futures.CancelledError``
+    instead.
+    """
 
 
 def process_loop() -> SelectorLoop:
-    """Return the loop of this process, which is created at its first use."""
+    """Return this process's event loop, creating it on first use."""
     loop = _loops.get(os.getpid())
     if loop is None:
         _abandon_inherited()
         created = SelectorLoop(ThreadedRuntime.log)
         loop = _loops.setdefault(created.pid, created)
-        if loop is not created:  # another thread was faster
+        if loop is not created:  # another thread created one first
             created.abandon()
     return loop
 
@@ -94,7 +96,7 @@ class _Future(Generic[T]):
 
 
 class _Task:
-    """Runs a coroutine; it is cancelled as a task of asyncio is."""
+    """Runs a coroutine, with the same cancellation semantics as an asyncio task."""
 
     __slots__ = ("_awaited", "_ended", "_must_cancel", "_steps", "loop")
 
@@ -131,11 +133,12 @@ class _Task:
                 self._must_cancel = False
                 awaited.cancel()
             return
-        # In an except clause, its exception would become the context of any that is logged.
+        # Call _ended() outside the except clauses.  Otherwise, the caught exception would become
+        # the __context__ of any exception that the callback logs.
         try:
             self._ended(result, failure)
         finally:
-            del result, failure  # an error's traceback refers to this frame
+            del result, failure  # break the cycle: the traceback refers to this frame
 
 
 class _ThreadedNetwork(SocketNetwork):
@@ -144,11 +147,11 @@ class _ThreadedNetwork(SocketNetwork):
 
 
 class _Token:
-    """An object whose end can be observed."""
+    """An object whose garbage collection triggers a ``weakref.finalize`` callback."""
 
 
 class ThreadedRuntime(Runtime):
-    """``present`` turns an object of the core into the one that the user's functions get."""
+    """The blocking runtime.  ``present`` wraps core objects before user functions receive them."""
 
     Cancelled = _Cancelled
     log = StandardLog()
@@ -205,7 +208,7 @@ class ThreadedRuntime(Runtime):
         self.check_blocking(work)
 
     def _run_in_thread(self, run: Callable[[], None]) -> None:
-        """At the end of the interpreter, the work is left to another process, as after a crash."""
+        """During interpreter shutdown, this drops the work; another process takes it over."""
         process_loop().start_thread(run)
 
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
@@ -222,7 +225,7 @@ class ThreadedRuntime(Runtime):
 
 
 class _ConnectingRuntime(ThreadedRuntime):
-    """The runtime of the network, which can also connect when there are no threads any more."""
+    """The runtime for connecting, which runs inline if interpreter shutdown forbids new threads."""
 
     def _run_in_thread(self, run: Callable[[], None]) -> None:
         if not process_loop().start_thread(run):
@@ -230,20 +233,22 @@ class _ConnectingRuntime(ThreadedRuntime):
 
 
 def start(work: Awaitable[object]) -> None:
-    """Start work whose outcome does not matter; the caller has the mutex of the loop."""
+    """Start fire-and-forget work.  The caller must hold the loop's mutex."""
     _Task(process_loop(), work, lambda result, error: None)
 
 
 def run(
     work: Awaitable[T], undo: Callable[[], Awaitable[object]] | None = None, protected: bool = False
 ) -> T:
-    """Block until ``work`` has ended, and return its result.
+    """Block until ``work`` has finished, and return its result.
 
-    An exception of a signal handler, such as KeyboardInterrupt, cancels the work, and is raised
-    when that has cleaned up.  If the work has succeeded nevertheless, ``undo()`` is awaited.
+    If a signal handler raises an exception, such as KeyboardInterrupt, the work is cancelled, and
+    the exception is re-raised once the work has cleaned up.  If the work succeeded despite the
+    cancellation, ``undo()`` is awaited first.
 
-    The first steps run in the calling thread, which is faster.  But in the main thread, such an
-    exception can break them off anywhere, so ``protected`` work is left to the loop's thread.
+    For speed, the work's first steps run in the calling thread.  In the main thread, a signal
+    handler's exception can interrupt those steps at any point, so ``protected`` work runs entirely
+    in the loop's thread instead.
     """
     loop = process_loop()
     ended = threading.Lock()
@@ -255,7 +260,7 @@ def run(
             tasks.append(_Task(loop, work, end))
 
     def cancel() -> None:
-        begin()  # a release must not be skipped
+        begin()  # start the work even so, because a release must not be skipped
         loop.call_soon(tasks[0].cancel)
 
     def end(result: Any, error: BaseException | None) -> None:
@@ -277,7 +282,7 @@ def run(
     except BaseException:
         if (is_intact or tasks) and loop is process_loop():
             loop.call_from_thread(cancel)
-            if not outcome:  # work that was broken off may never end
+            if not outcome:  # work that was interrupted midway may never finish
                 loop.wait(ended, math.inf if is_intact else _BROKEN_SECONDS)
             if undo is not None and outcome and outcome[1] is None:
                 run(undo(), protected=True)

@@ -1,6 +1,6 @@
-"""The files of a client for TLS: the authorities that it trusts, and its own certificate.
+"""Builds a client's TLS context from its files: the trusted CAs and its own certificate.
 
-The witness program imports this module, so it uses only the standard library.
+The witness program imports this module, so it must use only the standard library.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from uring.utils.inputs.files import InputError, expand, pem_file, read_pem
 
 
 def authorities(file: str | None, certificate: tuple[str, str] | None = None) -> ssl.SSLContext:
-    """Return a context that trusts the authorities in ``file``, or those of the system.
+    """Return a context that trusts the CAs in ``file``, or the system's CAs if it is None.
 
-    ``certificate`` has the files of the client's own certificate and its key.  Raises ValueError if
-    a file cannot be used.
+    ``certificate`` is the paths of the client's own certificate and key.  Raises ValueError if a
+    file cannot be used.
     """
     context = ssl.create_default_context() if file is None else _trusting(file)
-    # Set by default since Python 3.13.  It refuses certificates without key identifiers, which
-    # many private authorities issue, and which the client for Twisted accepts.
+    # Python 3.13 enables strict verification by default.  It rejects certificates without key
+    # identifiers, which many private CAs issue and the Twisted client accepts.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    # Also a default since then: an intermediate authority can be trusted without its root.
+    # Allow trusting an intermediate CA without its root, as Python 3.13 does by default.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     if certificate is not None:
         _present(context, *certificate)
@@ -40,16 +40,18 @@ def _trusting(file: str) -> ssl.SSLContext:
 
 
 def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
-    """Let ``context`` present all certificates in the file: the client's, and those above it."""
+    """Load the client's certificate, any intermediates in its file, and its key into
+    ``context``.
+    """
 
-    def refuse_password() -> bytes:  # otherwise OpenSSL would prompt for one
+    def refuse_password() -> bytes:  # otherwise OpenSSL would prompt for a password
         raise InputError(key, "the key is encrypted; decrypt it with `openssl pkey`")
 
     with pem_file(certificate) as certificate_path, pem_file(key) as key_path:
         try:
             context.load_cert_chain(certificate_path, key_path, refuse_password)
         except ssl.SSLError as error:
-            _trusting(certificate)  # raises if the problem is in this file
+            _trusting(certificate)  # raises if the certificate file, not the key, is invalid
             if b"PRIVATE KEY" not in read_pem(key):
                 cause = "contains no PEM private key; name its file (key=, --key)"
             else:
@@ -58,7 +60,7 @@ def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
 
 
 def own_certificate(certificate: str | None, key: str | None) -> tuple[str, str] | None:
-    """Return the absolute paths of a certificate and its key, which may be in the same file.
+    """Validate a client certificate and key, which may share a file, and return their paths.
 
     Raises ValueError if they cannot be used.
     """
@@ -68,24 +70,25 @@ def own_certificate(certificate: str | None, key: str | None) -> tuple[str, str]
         return None
     key = key or certificate
     _present(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), certificate, key)
-    # The files are read again for connections, perhaps after a chdir.
+    # Use absolute paths, because later connections reread the files, possibly after a chdir.
     return os.path.abspath(expand(certificate)), os.path.abspath(expand(key))
 
 
 def renewable_context(
     file: str | None, certificate: tuple[str, str] | None
 ) -> Renewable[ssl.SSLContext]:
-    """Return :func:`authorities` for a program that outlives its certificates."""
+    """Like :func:`authorities`, but reload the context when the files change."""
     return Renewable(partial(authorities, file, certificate), file, *certificate or ())
 
 
 def names_at(
     address: tuple[str, int], file: str | None, certificate: tuple[str, str] | None, timeout: float
 ) -> list[str]:
-    """Return the names in the trusted certificate of a server, or none if that fails.
+    """Return the names in a server's certificate, or [] if it is untrusted or unreachable.
 
-    This is for the message about a wrong name: the module ``ssl`` does not show a certificate that
-    it has refused.  Nothing but the handshake is sent.
+    This is for the error message about a host name mismatch.  The ``ssl`` module does not expose a
+    certificate that it has rejected, so connect again without the host name check.  Nothing but the
+    handshake is sent.
     """
     try:
         context = authorities(file, certificate)

@@ -1,4 +1,4 @@
-"""TLS in memory, on top of a plain connection, so that it is the same in all event loops."""
+"""TLS over a plain connection using memory buffers, so that it works the same in every runtime."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from contextlib import suppress
 from uring.utils.runtime.network import Receiver, Stream
 
 _READ_BYTES = 1 << 16
-"""More than a record, so that no data remains in OpenSSL after a read."""
+"""The read size.  It exceeds a TLS record, so that a read leaves no data buffered in OpenSSL."""
 
 
 class TlsStream:
-    """A Stream for the protocol above it, and the Receiver of the plain connection.
+    """A TLS layer that is a Stream to the protocol above it, and a Receiver to the TCP below it.
 
-    ``on_handshake`` gets None when the handshake has succeeded, or else its error.  Without it,
-    ``receiver`` gets that error as the reason of a lost connection.
+    ``on_handshake`` is called with None if the handshake succeeds, or with the error if it fails.
+    Without ``on_handshake``, the error is passed to ``receiver.connection_lost``.
     """
 
     _plain: Stream
@@ -30,12 +30,13 @@ class TlsStream:
     ) -> None:
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        name = host.removesuffix(".")  # no certificate has the dot of an absolute name
+        # Certificates omit the trailing dot of a fully qualified name.
+        name = host.removesuffix(".")
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
         self._receiver = receiver
         self._on_handshake = on_handshake
         self._early: list[bytes] | None = []
-        """The data that was written during the handshake; None after it."""
+        """Data written during the handshake, to be sent afterwards; None once it is complete."""
         self._error: ssl.SSLError | None = None
         self._is_open = False
 
@@ -53,10 +54,14 @@ class TlsStream:
             self._flush()
 
     def close(self) -> None:
-        """End the session, so that the server closes the connection.  If it does not, abort."""
+        """Send a TLS close_notify, so that the server closes the connection.
+
+        If the server does not, the caller must use :meth:`abort`.
+        """
         if self._is_open:
             self._is_open = False
-            with suppress(ssl.SSLError):  # the server has not confirmed the end yet
+            # Raised because the server's close_notify is still outstanding.
+            with suppress(ssl.SSLError):
                 self._tls.unwrap()
             self._flush()
 
@@ -84,7 +89,7 @@ class TlsStream:
             self._receiver.data_received(plaintext)
         if self._error is not None:
             self.abort()
-        elif pieces[-1:] == [b""]:  # the server has ended the session
+        elif pieces[-1:] == [b""]:  # the server has sent close_notify
             self.close()
             self._plain.close()
 
@@ -99,7 +104,7 @@ class TlsStream:
             self._on_handshake(ConnectionResetError("it was closed during the TLS handshake"))
 
     def _shake_hands(self, early: list[bytes]) -> None:
-        """Raises SSLWantReadError until the handshake is complete."""
+        """Advance the handshake.  Raises SSLWantReadError until it is complete."""
         self._tls.do_handshake()
         self._early = None
         self.write(b"".join(early))

@@ -1,4 +1,4 @@
-"""The runtime in Twisted's reactor."""
+"""The Twisted runtime, which runs in the reactor."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ T = TypeVar("T")
 
 
 def monotonic_clock(reactor: Any) -> Callable[[], float]:
-    """Return a function that reads a monotonic clock, which also counts while the machine sleeps.
+    """Return a function that reads a monotonic clock that keeps counting during suspend.
 
-    Twisted's ``reactor.seconds`` is the wall clock, which can be set back.
+    Twisted's ``reactor.seconds`` is unsuitable because it is the wall clock, which can be set back.
     """
     if not IReactorCore.providedBy(reactor):  # a test's Clock
         return reactor.seconds  # type: ignore[no-any-return]
@@ -74,7 +74,7 @@ class _Reader:
         self._read()
 
     def connectionLost(self, reason: Any) -> None:
-        """The reactor has stopped."""
+        """Called when the reactor stops; there is nothing to clean up."""
 
 
 async def _awaited(work: Awaitable[T]) -> T:
@@ -82,7 +82,7 @@ async def _awaited(work: Awaitable[T]) -> T:
 
 
 class TwistedRuntime(Runtime):
-    """In tests, ``reactor`` can also be a Clock."""
+    """A runtime backed by a Twisted reactor.  In tests, ``reactor`` can also be a Clock."""
 
     Cancelled = CancelledError
     has_one_loop = True
@@ -99,7 +99,7 @@ class TwistedRuntime(Runtime):
         self.has_processes = IReactorFDSet.providedBy(reactor)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """The global reactor stands for that of the process that gets the copy."""
+        """Pickle the global reactor as None, so that the receiving process uses its own."""
         is_global = self.reactor is sys.modules.get("twisted.internet.reactor")
         return TwistedRuntime, (None if is_global else self.reactor,)
 
@@ -143,7 +143,10 @@ class TwistedRuntime(Runtime):
 
     @contextmanager
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> Iterator[None]:
-        """Twisted handles the signal by stopping the reactor, which waits for the block."""
+        """Use a shutdown trigger, because Twisted handles SIGTERM by stopping the reactor.
+
+        The trigger calls ``stop``, and delays the shutdown until the block has exited.
+        """
         finished: Deferred[None] = Deferred()
         triggers: list[Any] = []
 

@@ -1,4 +1,4 @@
-"""An endpoint of Twisted for every name that the resolver knows."""
+"""A Twisted client endpoint that accepts any host name that the resolver can look up."""
 
 from __future__ import annotations
 
@@ -17,13 +17,14 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 LOOKUP_SECONDS = 30.0
-"""Twisted's resolver never answers after an unexpected error, such as too many open files."""
+"""The DNS lookup timeout.  Twisted's resolver never responds after an unexpected error, such as too
+many open files."""
 
 
 @implementer(IStreamClientEndpoint)
 @frozen
 class HostEndpoint:
-    """Like HostnameEndpoint, which refuses names that IDNA forbids, such as ``shop_db_1``."""
+    """Like HostnameEndpoint, but also accepts names that IDNA forbids, such as ``shop_db_1``."""
 
     reactor: Any
     host: str
@@ -50,7 +51,7 @@ class HostEndpoint:
 @implementer(IReactorPluggableNameResolver, IHostnameResolver)
 @define(slots=False)
 class _ReactorForOneName:
-    """A reactor that looks up ``_host``, whichever name it is asked for."""
+    """A reactor proxy that always resolves ``_host``, whichever name it is asked for."""
 
     _reactor: Any
     _host: str

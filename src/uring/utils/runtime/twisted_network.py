@@ -1,4 +1,4 @@
-"""TCP in Twisted's reactor."""
+"""TCP connections for the Twisted runtime."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ class TwistedNetwork(Connector):
         self._reactor = reactor
 
     async def _look_up(self, host: str, port: int) -> list[Address]:
-        """An IP address does not wait for the reactor's threads, which may all hang in lookups."""
+        """Resolve ``host``.  IP addresses skip the thread pool, which hung lookups may
+        have filled.
+        """
         hosts = [host] if isIPAddress(host) or isIPv6Address(host) else await self._resolve(host)
         if not hosts:
             raise socket.gaierror(host)
@@ -39,7 +41,8 @@ class TwistedNetwork(Connector):
         ]
 
     async def _resolve(self, name: str) -> list[str]:
-        name.encode("idna")  # after this UnicodeError, Twisted's resolver would never answer
+        # Raise UnicodeError here.  If Twisted's resolver hit that error, it would never respond.
+        name.encode("idna")
         hosts: list[str] = []
         complete: Future[list[str]] = self._runtime.future()
         receiver = SimpleNamespace(
@@ -53,7 +56,7 @@ class TwistedNetwork(Connector):
     async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
         factory = Factory.forProtocol(lambda: _Stream(receiver))
         factory.noisy = False
-        # Despite its name, this class also connects to addresses of IPv6.
+        # Despite its name, TCP4ClientEndpoint also connects to IPv6 addresses.
         target = TCP4ClientEndpoint(self._reactor, address[1][0], address[1][1], timeout)
         try:
             stream: Any = await cancellable(target.connect(factory))
@@ -90,11 +93,11 @@ class _Stream(Protocol):
 
 
 def cancellable(inner: Deferred[T]) -> Deferred[T]:
-    """Return a Deferred that fires as ``inner`` does, and fails with CancelledError if cancelled.
+    """Wrap ``inner`` in a Deferred that always fails with CancelledError when it is cancelled.
 
     Twisted reports a cancelled name resolution as DNSLookupError, a cancelled connection as
-    ConnectingCancelledError, and a cancelled request as ResponseFailed.  The client would take them
-    for failures of the network, and try again although nobody waits for the result.
+    ConnectingCancelledError, and a cancelled request as ResponseFailed.  The client would mistake
+    these for network failures, and retry although nobody is waiting for the result.
     """
 
     def cancel(outer: Deferred[T]) -> None:
