@@ -1,7 +1,7 @@
-"""Types of the arguments that clients send, with their limits.
+"""Base classes for requests, and the field types that define their limits.
 
-msgspec checks them when it decodes a request.  A limit in bytes is checked here in characters, and
-exactly by the state machine.
+msgspec enforces the limits when it decodes a request.  It counts characters, so a limit in bytes is
+only approximate here; the state machine checks the exact size.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from uring.errors import NotFound, UringError
 _INT64_MAX = (1 << 63) - 1
 PAGE_MAX = 1000
 PAGE_BYTES = 1 << 20
-"""A page of a list is encoded within a few milliseconds."""
+"""The size limit for one page of a listing, small enough to encode in a few milliseconds."""
 
 Key: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX)]
 Prefix: TypeAlias = Annotated[str, Meta(max_length=KEY_BYTES_MAX)]
@@ -37,53 +37,53 @@ LeaseId: TypeAlias = Annotated[int, Meta(ge=0, le=_INT64_MAX)]
 Stamp: TypeAlias = Annotated[int, Meta(ge=1, le=_INT64_MAX)]
 Number: TypeAlias = Annotated[int, Meta(ge=-_INT64_MAX - 1, le=_INT64_MAX)]
 Ttl: TypeAlias = Annotated[float, Meta(ge=LEASE_TTL_MS_MIN / 1000, le=LEASE_TTL_MS_MAX / 1000)]
-"""Seconds."""
+"""A lease's time to live, in seconds."""
 
 Consistency: TypeAlias = Literal["linearizable", "stale"]
 
 Outcome: TypeAlias = tuple[int, Any, UringError | None]
-"""The status, the data, and the error if the request was refused."""
+"""A request's HTTP status, its reply data, and the error if the request was rejected."""
 
 
 class Arguments(Struct, forbid_unknown_fields=True, frozen=True):
-    """The body of a REST request.  On the WebSocket, there is a ``rid`` in addition."""
+    """The fields of a request body.  WebSocket messages add a request ID, ``rid``."""
 
 
 class Write(Arguments, frozen=True):
-    """Arguments of one command."""
+    """A request that maps to a single engine command."""
 
     def request(self) -> Command:
         raise NotImplementedError
 
     def outcome(self, result: Any) -> Outcome:
-        """Return the outcome for a ``result`` that is no error."""
+        """Convert the engine's successful ``result`` to an outcome."""
         raise NotImplementedError
 
     def size(self, result: Any) -> int:
-        """Return the size of the values in the outcome, without the work of building it."""
+        """Return the total size in bytes of the values in the reply, without building it."""
         return 0
 
     def shows_old_values(self) -> bool:
-        """Tell whether the outcome of a put has the value that it has replaced."""
+        """Return whether the reply to a put includes the key's previous value."""
         return True
 
 
 class Read(Arguments, frozen=True):
-    """Arguments of one query."""
+    """A request that maps to a single engine query."""
 
     def request(self) -> Query:
         raise NotImplementedError
 
     def is_stale(self) -> bool:
-        """Tell whether the node may answer at once from its own state."""
+        """Return whether the node may reply immediately from its own, possibly stale, state."""
         return False
 
     def to_json(self, result: Any) -> Any:
-        """Return the ``result`` for the client; None stands for 404."""
+        """Convert the engine's ``result`` to reply data.  Returning None produces a 404."""
         raise NotImplementedError
 
     def size(self, result: Any) -> int:
-        """See Write."""
+        """Return the total size in bytes of the values in the reply, without building it."""
         return 0
 
     def outcome(self, result: Any) -> Outcome:
@@ -94,18 +94,18 @@ class Read(Arguments, frozen=True):
 
 
 class Task(Arguments, frozen=True):
-    """Arguments of a request that takes no command or query, or several."""
+    """A request that runs as a coroutine, because it is not just one command or query."""
 
     async def run(self, engine: Engine) -> Outcome:
         raise NotImplementedError
 
 
 class ReadingTask(Task, frozen=True):
-    """A task that changes nothing.  If ``is_stale``, the node answers from its own state."""
+    """A read-only task.  With ``is_stale``, it reads the node's own, possibly stale, state."""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         raise NotImplementedError
 
 
 class ChangingTask(Task, frozen=True):
-    """A task that changes something.  ``idempotent_tasks.run_once`` runs it."""
+    """A task that writes.  Run it with ``idempotent_tasks.run_once`` to make retries safe."""

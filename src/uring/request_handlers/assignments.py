@@ -1,4 +1,4 @@
-"""The tasks that count the items of each set, and find the owner of one item."""
+"""Requests that count the items in each assignment set, or look up one item's owner."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class GetAllAssignments(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         views = []
         for name in await set_names(engine, PREFIX, is_stale):
-            with suppress(NotFound):  # programs may keep other keys there
+            with suppress(NotFound):  # Applications may store unrelated keys under the same prefix.
                 views.append(await _view(engine, name, is_stale))
         return 200, views, None
 

@@ -1,4 +1,4 @@
-"""The AsyncAPI description of the WebSocket, made from the types that decode its messages."""
+"""Generates the WebSocket API's AsyncAPI document from the message types."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ _NOTICES = {
     "Acquired": ("rid", "revision"),
     "Lost": ("rid", "revision"),
 }
-"""The messages of a node that are not replies, with the fields that they always have."""
+"""The required fields of each message that a node sends, other than ordinary replies."""
 
 
 @cache
 def asyncapi() -> bytes:
-    """Return the description as JSON."""
+    """Return the AsyncAPI document as JSON."""
     schemas: dict[str, Any] = {}
     commands = {f"Control.{name}": shape for name, shape in CONTROL.items()}
     for protocol, shapes in PROTOCOLS.items():
@@ -76,8 +76,8 @@ def asyncapi() -> bytes:
 
 
 def _command(title: str, shape: type[Any], schemas: dict[str, Any]) -> dict[str, Any]:
-    """Return the message of a command, and add the types of its arguments to ``schemas``."""
-    # Protocols have different types of the same name.
+    """Return a command's AsyncAPI message, and add its argument types to ``schemas``."""
+    # Prefix schema names with the protocol: different protocols reuse names such as AddNode.
     protocol, _, name = title.partition(".")
     (arguments,), found = msgspec.json.schema_components(
         [shape], ref_template=f"#/components/schemas/{protocol}.{{name}}"

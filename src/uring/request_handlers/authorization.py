@@ -1,6 +1,6 @@
-"""Permissions: an engine that does only what one token allows.  Every API uses one.
+"""Enforces a token's permissions by wrapping the engine.  Every API goes through a Guard.
 
-:mod:`uring.server.api.authentication` decides what is allowed without a token.
+:mod:`uring.server.api.authentication` decides which requests need no token.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ WHO = (
 
 
 def _readable(name: str) -> Any:
-    """Return a method that calls that of the engine if the token allows reading."""
+    """Build a Guard method that requires read permission, then calls the engine's ``name``."""
 
     def call(self: Guard, *args: Any) -> Any:
         self.require(READ)
@@ -54,9 +54,10 @@ def _readable(name: str) -> Any:
 
 
 def _administrative(name: str) -> Any:
-    """Return a method that calls that of the engine if the token has the role admin.
+    """Build a Guard method that requires the admin role, then calls the engine's ``name``.
 
-    Changes of members are not checked again later, so the node must know the newest tokens first.
+    Unlike commands, membership changes are not authorized again when they are applied.  The node
+    therefore catches up first, so that it checks against the latest tokens.
     """
 
     def call(self: Guard, *args: Any) -> Deferred[None]:
@@ -71,7 +72,7 @@ def _administrative(name: str) -> Any:
 
 @define(eq=False)
 class Guard:
-    """Implements :class:`Engine` for the holder of ``token``; None if there was no token."""
+    """An :class:`Engine` that allows only what ``token`` permits (None for anonymous clients)."""
 
     engine: Engine
     token: Token | None = None
@@ -80,7 +81,8 @@ class Guard:
     locks: dict[str, DeferredLock] = field(init=False)
     followed_queues: dict[bytes, Any] = field(factory=dict, init=False)
     _unrestricted_revision: int = field(default=_NEVER, init=False)
-    """The revision of the tokens with which this guard allows everything."""
+    """The token list's revision when this guard was last found to allow everything.  Permission
+    checks are skipped until that revision changes."""
     _watching: WeakSet[Subscription] = field(factory=WeakSet, init=False)
     _backups: WeakSet[BackupSource] = field(factory=WeakSet, init=False)
 
@@ -90,7 +92,7 @@ class Guard:
         self.locks = self.engine.locks
 
     def check_token(self) -> UringError | None:
-        """Return why the token allows nothing, or None if it is valid or not needed."""
+        """Return an error if a required token is missing or has been removed, otherwise None."""
         access = self.access
         token = self.token
         if not access.required:
@@ -112,9 +114,9 @@ class Guard:
         return refusal(self.token, permission)
 
     def check_again(self, asked: Sequence[Command | Query]) -> list[UringError | None]:
-        """Return for each command or query why the present tokens forbid it, or None.
+        """Authorize each command or query against the current tokens; return its error or None.
 
-        The engine calls this if the tokens have changed since it got the request.
+        The engine calls this if the tokens changed after it received the request.
         """
         return [self._objection(needed(each)) for each in asked]
 
@@ -152,7 +154,7 @@ class Guard:
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """See Engine.  The allowed queries stay together, so that they read the same state."""
+        """Run the permitted queries in one engine call, so that they all read the same state."""
         if self._unrestricted_revision != self.access.revision:
             problems = self.check_again(queries)
             done = with_refusals(problems, done)
@@ -183,7 +185,7 @@ class Guard:
         return backup
 
     def end_streams(self, why: UringError, later: Callable[..., object]) -> None:
-        """End the running watches and backups; ``later`` schedules the calls to the clients."""
+        """Abort this guard's watches and backups.  ``later`` defers notifying the watchers."""
         for subscription in list(self._watching):
             if subscription.mode is not Mode.ENDED:
                 missing = subscription.missing
@@ -229,7 +231,9 @@ class Guard:
         return self.engine.is_member
 
     def is_finished(self, call: Call) -> bool:
-        """See Engine.  The call may have removed its own token."""
+        """See Engine.  No permission is required, because the call may have removed its
+        own token.
+        """
         return self.engine.is_finished(call)
 
     def position(self) -> Position:
@@ -243,7 +247,10 @@ class Guard:
 
 
 def _within_prefixes(command: Command, token: Token) -> Command:
-    """Let a revocation depend on the keys that the lease has when the engine carries it out."""
+    """Restrict a lease revocation to leases whose keys are all within the token's prefixes.
+
+    The engine checks this when it applies the command, because keys can be attached until then.
+    """
     if isinstance(command, Stamped):
         return replace(command, command=_within_prefixes(command.command, token))
     if type(command) is not Revoke:
@@ -252,7 +259,7 @@ def _within_prefixes(command: Command, token: Token) -> Command:
 
 
 def _without_other_keys(token: Token, queries: Sequence[Query], done: Done) -> Done:
-    """Return a callback that hides the leases with keys that ``token`` has no access to."""
+    """Wrap ``done`` to hide any lease that has keys outside the token's prefixes."""
 
     def hide(query: Query, found: Any) -> Any:
         if isinstance(found, LeaseHolders):

@@ -9,27 +9,30 @@ from uring.core.keyspace.limits import KEY_BYTES_MAX, VALUE_BYTES_MAX
 
 @frozen(kw_only=True)
 class Limits:
-    """Sizes are bytes, times are seconds."""
+    """Per-client and per-node limits.  Sizes are in bytes, and times are in seconds."""
 
-    body_bytes: int = 2 * VALUE_BYTES_MAX  # the largest value fits, even if JSON escapes a part
+    # Fits the largest value, even if JSON escaping makes it somewhat longer.
+    body_bytes: int = 2 * VALUE_BYTES_MAX
     """Maximum HTTP request body size.  Larger requests fail with status 413."""
     message_bytes: int = 2 * VALUE_BYTES_MAX
     """Maximum WebSocket or gRPC message size.  Oversized WebSocket messages close the connection
     with code 1009."""
-    uri_bytes: int = 3 * KEY_BYTES_MAX + 512  # the longest key with every byte percent-escaped
+    # Fits the longest key, even if every byte is percent-encoded.
+    uri_bytes: int = 3 * KEY_BYTES_MAX + 512
     """Maximum length of an HTTP path and query.  Longer URLs fail with status 414."""
-    batch_commands: int = 1024  # applying them takes some milliseconds
+    batch_commands: int = 1024  # Applying a full batch takes a few milliseconds.
     """Maximum commands per batch.  Larger batches fail with status 400."""
     batch_answer_bytes: int = 8 * 1024 * 1024
     """Maximum total size of a batch's replies.  Replies that do not fit are replaced by errors."""
     in_flight: int = 4096
     """Maximum pending commands per WebSocket.  At the limit, the node pauses reading from that
     connection."""
-    subscriptions: int = 64  # each one has a buffer
+    subscriptions: int = 64  # Each subscription has its own buffer.
     """Maximum subscriptions per WebSocket.  Further subscriptions fail with status 400."""
-    streams: int = 10_000  # all threads and tasks of a process share one WebSocket
+    # This is high because all of a process's threads and tasks share one WebSocket.
+    streams: int = 10_000
     """Maximum watches and locks per WebSocket.  Further watches or locks fail with status 400."""
-    fragments: int = 4096  # even empty frames take memory
+    fragments: int = 4096  # Even empty frames use memory.
     """Maximum frames per WebSocket message.  Exceeding this limit closes the connection with code
     1008."""
     turn_bytes: int = 256 * 1024

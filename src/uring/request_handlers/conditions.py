@@ -1,7 +1,7 @@
-"""The conditions and the idempotency key of a write.
+"""Adds a precondition or an idempotency key to a write command.
 
-REST and the WebSocket build the same command from them, so that a write that was sent by one can
-be repeated by the other.
+REST and the WebSocket API both use these helpers and so build identical commands.  A write that was
+sent over one API can therefore be retried over the other.
 """
 
 from __future__ import annotations
@@ -24,21 +24,21 @@ from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest, PreconditionFailed
 
 Condition: TypeAlias = tuple[Operator, int]
-"""How the revision of a key must compare with a number.  That of a missing key is 0."""
+"""An operator and a number to compare a key's revision with.  A missing key has revision 0."""
 EXISTS: Condition = (">", 0)
 
 
 def conditional(op: Put | DeleteRange, condition: Condition | None) -> Put | DeleteRange | Txn:
-    """Return the command that carries out ``op`` if its key fulfils ``condition``."""
+    """Return a command that applies ``op`` only if its key satisfies ``condition``."""
     if condition is None:
         return op
     return Txn((Compare(op.key, "mod", *condition),), (op,), (Range(op.key),))
 
 
 def repeatable(command: Any, idempotency_key: str | None, stamp: int | None = None) -> Any:
-    """Return the command that carries out ``command`` once for each idempotency key.
+    """Wrap ``command`` so that it is applied only once per idempotency key.
 
-    The grant and the revocation of a lease ignore a key without a stamp.
+    Lease grants and revocations are deduplicated only if the request also has a stamp.
     """
     call = call_of(idempotency_key, stamp)
     if call is not None:
@@ -49,7 +49,10 @@ def repeatable(command: Any, idempotency_key: str | None, stamp: int | None = No
 
 
 def call_of(idempotency_key: str | None, stamp: int | None) -> Call | None:
-    """Return the call of a request that has a stamp.  Raises BadRequest."""
+    """Return the Call that identifies a request across retries, or None if it has no stamp.
+
+    Raises BadRequest if there is a stamp but no valid idempotency key.
+    """
     if stamp is None:
         return None
     if not idempotency_key or len(idempotency_key.encode()) > ONCE_KEY_BYTES_MAX:
@@ -60,7 +63,7 @@ def call_of(idempotency_key: str | None, stamp: int | None) -> Call | None:
 
 
 def failure(found: KeyValue | None) -> tuple[PreconditionFailed, int]:
-    """Return the error for a key that does not fulfil a condition, and the key's revision."""
+    """Return the error for a failed precondition, and the key's current revision."""
     if found is None:
         return PreconditionFailed("the key does not exist"), 0
     return PreconditionFailed("the key has changed or already exists"), found.mod_revision

@@ -1,4 +1,4 @@
-"""Decoding of JSON from clients.  Every error is a BadRequest that names the wrong field."""
+"""Decodes JSON from clients.  Invalid input raises a BadRequest that names the bad field."""
 
 from __future__ import annotations
 
@@ -22,12 +22,13 @@ def _decoder(shape: Any) -> msgspec.json.Decoder[Any]:
 
 
 def decode(data: bytes | Raw, shape: type[T]) -> T:
-    """Return the JSON text ``data`` as a ``shape``."""
+    """Decode the JSON in ``data`` as the type ``shape``."""
     try:
         found: T = _decoder(shape).decode(data)  # type: ignore[arg-type]
         return found
     except msgspec.ValidationError as error:
-        # Accept 5.0 for 5, as in all JSON, but not -0.0 for 0, which other parsers refuse.
+        # JSON does not distinguish 5.0 from 5, so accept whole floats in integer fields.  The
+        # exception is -0.0, which other parsers reject.
         if "got `float`" in str(error) and b"-0" not in bytes(data):
             with suppress(msgspec.DecodeError):
                 return msgspec.json.decode(bytes(data), type=shape, strict=False)
@@ -41,7 +42,7 @@ def decode(data: bytes | Raw, shape: type[T]) -> T:
 
 
 def convert(value: Any, shape: type[T]) -> T:
-    """Return ``value``, whose numbers and booleans may be strings, as a ``shape``."""
+    """Convert ``value`` to the type ``shape``, parsing strings as numbers or booleans as needed."""
     try:
         return msgspec.convert(value, shape, strict=False)
     except msgspec.ValidationError as error:
@@ -49,7 +50,7 @@ def convert(value: Any, shape: type[T]) -> T:
 
 
 def _bad_request(error: Exception, shape: Any) -> BadRequest:
-    """Return the error for the client, with the valid values if a field has only certain ones."""
+    """Convert a msgspec error to a BadRequest.  For an enum field, list the valid values."""
     text = str(error).replace("`", "")
     name = text.rpartition(".")[2] if text.startswith("Invalid enum value") else ""
     for component in msgspec.json.schema_components([shape])[1].values() if name else ():
@@ -60,17 +61,17 @@ def _bad_request(error: Exception, shape: Any) -> BadRequest:
 
 @cache
 def _list_of(count_max: int) -> type[Any]:
-    """Return a type for JSON arrays of up to ``count_max`` values, which are not decoded yet.
+    """Return a type that splits a JSON array into at most ``count_max`` undecoded elements.
 
-    Unlike list[Raw] with a maximum length, it refuses a longer array without reading it to its end:
-    a million small values would delay all other clients.
+    Unlike ``list[Raw]`` with a maximum length, this type rejects a longer array without parsing all
+    of it.  Parsing a million small values would block all other clients.
     """
     fields = [(f"item{number}", Raw, None) for number in range(count_max)]
     return msgspec.defstruct("List", fields, array_like=True, forbid_unknown_fields=True)
 
 
 def decode_list(data: bytes, count_max: int) -> Sequence[Raw]:
-    """Return the elements of a JSON array of 1 to ``count_max`` commands."""
+    """Split a JSON array of 1 to ``count_max`` commands into its undecoded elements."""
     items = (*msgspec.structs.astuple(decode(data, _list_of(count_max))), None)
     count = items.index(None)
     if not count:
@@ -79,7 +80,7 @@ def decode_list(data: bytes, count_max: int) -> Sequence[Raw]:
 
 
 def check_address(address: str) -> str:
-    """Return ``address`` if it is "host:port"."""
+    """Return ``address`` if it has the form "host:port", otherwise raise BadRequest."""
     host, _, port = address.rpartition(":")
     plain = address.isascii() and address.isprintable() and " " not in address
     if not (host and plain and len(address) <= ADDRESS_BYTES_MAX and port.isdecimal()):

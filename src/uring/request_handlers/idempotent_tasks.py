@@ -1,11 +1,14 @@
-"""Tasks that take effect once, however late a copy of their request arrives.
+"""Makes a task take effect only once, however late a duplicate request arrives.
 
-A task reads, computes and commits a transaction, so its copies would not send the same commands.
-Each of its writes therefore becomes a :class:`~uring.core.keyspace.commands.Step` of the client's
-call.
+A *call* is a client's request together with all of its retries, identified by an idempotency key
+and a stamp (see ``core/keyspace/idempotency.py``).  A task reads, computes and then commits a
+transaction, so a retry may send different commands than the first attempt did.  Each write is
+therefore wrapped in a :class:`~uring.core.keyspace.commands.Step`, and the first step that succeeds
+finishes the call.
 
-The record of a finished step does not say which request it belongs to.  So a task first claims its
-idempotency key, in a second record with a digest of the request.
+A finished step's record does not identify the request, so it cannot reveal that a key was reused
+for a different one.  A task therefore first *claims* its idempotency key by storing a second record
+with a digest of the request.
 """
 
 from __future__ import annotations
@@ -37,30 +40,34 @@ from uring.request_handlers.arguments import Outcome, Task
 
 _WEBSOCKET_FIELDS = ("rid", "idempotency_key", "stamp")
 _EXPIRED_STAMP = 0
-"""A command with this stamp is compared with its record, but never creates one."""
+"""A stamp that has always expired.  A command with this stamp is checked against an existing
+idempotency record, but never creates one."""
 
 
 class Stamp(Task, frozen=True):
-    """Read the stamp for calls that begin from now on; null if the cluster ignores stamps."""
+    """Get the stamp to use for new calls; null if the cluster ignores stamps."""
 
     async def run(self, engine: Engine) -> Outcome:
-        # An old stamp may have expired already, and an empty node would report that there are none.
+        # Catch up first.  A lagging node could return a stamp that has already expired, and an
+        # empty node would report that the cluster ignores stamps.
         if not engine.is_current():
             await engine.catch_up()
         return 200, engine.stamp(), None
 
 
 async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
-    """Return the outcome of ``task``.  Afterwards, no copy of ``call`` has any effect."""
-    if call is not None and not engine.is_current():  # the cluster version may be higher by now
+    """Run ``task`` and return its outcome.  Later duplicates of ``call`` have no effect."""
+    # Stamp support depends on the cluster version, which may have been raised in the meantime.
+    if call is not None and not engine.is_current():
         await engine.catch_up()
     if call is None or engine.stamp() is None:
         return await task.run(engine)
     is_claimed = await _claim(engine, task, call)
     try:
         outcome = await task.run(cast(Engine, _CallEngine(engine, call, is_claimed)))
-    except (NotFound, Conflict, PreconditionFailed):  # the client takes these as final
-        # Not a step, because the steps of a later copy would then report success.
+    except (NotFound, Conflict, PreconditionFailed):  # Clients do not retry these errors.
+        # Record the rejection with a marker, not a Step.  After a successful Step, the steps of a
+        # later duplicate would report success.
         await _finish(engine, call, _marker(call.key, b"refused", call.stamp))
         raise
     except IdempotencyKeyReused:
@@ -74,10 +81,11 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
 
 
 async def _claim(engine: Engine, task: Task, call: Call) -> bool:
-    """Bind the call's key to ``task``.  Raises IdempotencyKeyReused if another task has it.
+    """Bind the call's idempotency key to ``task``, and return whether the claim exists.
 
-    Returns False if the call is finished and has no claim: the claim is forgotten, or the key was
-    used by a write of keys or at a node of release 0.4.
+    Returns False if the call has already finished without a claim: either the claim has expired, or
+    the key was used for a key-value write or on a 0.4 node.  Raises IdempotencyKeyReused if a
+    different task has claimed the key.
     """
     await engine.catch_up()
     fields = msgspec.to_builtins(task, order="sorted")
@@ -101,34 +109,40 @@ def _digest(data: bytes) -> bytes:
 
 
 def _marker(key: str, content: bytes, stamp: int) -> Stamped:
-    """Return a command whose only effect is its record, which has a hash of ``content``.
+    """Return a no-op command that only stores an idempotency record with a hash of ``content``.
 
-    No lease has the ID 0.  An empty transaction would be answered as a query, without a record.
+    The command revokes lease 0, which never exists.  An empty transaction would not work, because
+    the engine treats it as a query and stores no record.
     """
     return Stamped(key, RevokeWithin(0, (content,)), stamp)
 
 
 async def _finish(engine: Engine, call: Call, command: Stamped) -> None:
-    """Record a call that had nothing to change, because a later copy might find something."""
+    """Mark the call as finished, even if it changed nothing.
+
+    Otherwise, a late duplicate could find a different state and make a change after all.
+    """
     try:
         if not engine.is_finished(call):
             await write(engine, command)
     except (StampExpired, IdempotencyKeyReused):
-        pass  # no other copy can have an effect either
+        pass  # Duplicates get the same error, so they cannot take effect either.
     except UringError as error:
         raise OutcomeUnknown(f"the end of the request could not be recorded: {error}") from error
 
 
 @define(eq=False)
 class _CallEngine:
-    """An engine whose changes belong to one call."""
+    """An engine wrapper that marks each write as a step of one call."""
 
     _engine: Engine
     _call: Call
     _is_claimed: bool
-    """If not, a transaction that is skipped as a duplicate may be that of another request."""
+    """Whether the call's key is bound to this request.  If not, a transaction that is skipped as a
+    duplicate may belong to another request, so its outcome is reported as unknown."""
     _has_finished: bool = False
-    """Whether this copy has committed its transaction, so that it may clean up afterwards."""
+    """Whether this attempt has committed its transaction.  Later writes are cleanup, and are not
+    wrapped in steps because the finished call would block them."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._engine, name)

@@ -1,8 +1,11 @@
 """Counts the waiting timers that have a concurrency key, and finds the largest backlogs.
 
-The work is bounded, however many timers and keys there are.  Whole periods of the index by time
-and the backlogs of single keys are counted ranges, which a node updates incrementally.  Entries are
-read only at the start of that index, and in the periods that a count divides.
+A key's *backlog* is the number of its timers that are due but have not started.  The by-time index
+sorts timers by period (a fixed span of due times), then by concurrency key.
+
+The work is bounded regardless of the number of timers and keys.  Whole periods and per-key backlogs
+use count-only range queries, which a node updates incrementally.  Individual entries are read only
+at the start of the index, and in the period that contains a count's cutoff time.
 """
 
 from __future__ import annotations
@@ -26,16 +29,16 @@ from uring.request_handlers.named_sets import prefix_range
 from uring.utils.batching import batched
 
 FEW_KEYS = 100
-"""More keys are decoded in a thread."""
+"""Results with more keys than this are decoded in a thread, so as not to block the reactor."""
 PAGE_ENTRIES = 500
 PAGES_MAX = 10
 SLOTS_MAX = 10_000
 RUNNING_KEYS_MAX = 1000
-"""For how many keys with runs the backlog is counted."""
+"""The maximum number of concurrency keys with running timers whose backlogs are counted."""
 CANDIDATES_MAX = 50
-"""For how many further keys it is."""
+"""How many more concurrency keys are counted, chosen by frequency among the oldest due timers."""
 RANGES_PER_READ = 100
-"""etcd reads at most 128 together."""
+"""The number of ranges per read request.  etcd allows at most 128."""
 
 
 async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLimits:
@@ -67,7 +70,7 @@ class KeyedCounts:
     late: int = 0
     late_since: int | None = None
     examples: Sequence[tuple[int, str]] = ()
-    """The times and the names of late timers."""
+    """Examples of late timers, as (due time in milliseconds, name), oldest first."""
     backlogs: Sequence[dict[str, Any]] = ()
 
 
@@ -75,7 +78,8 @@ class KeyedCounts:
 class _Scan:
     positions: list[Position] = field(factory=list)
     skipped: list[Position] = field(factory=list)
-    """After each of these, the key's further timers in that period were not read."""
+    """The last entry of each full page.  The scan skipped the remaining timers with the same
+    concurrency key and period."""
     is_complete: bool = False
 
 
@@ -106,7 +110,8 @@ class KeyedCounter:
             limited = await self._count_before(now + 1)
         else:
             limited = sum(backlogs[key] for key in saturated)
-            # In this order, a timer that starts between the two counts is not taken for a late one.
+            # Count the saturated keys before the total.  In the opposite order, a timer that starts
+            # between the two reads would be reported as late.
             excused = await self._count_by_key(saturated, late_before)
             late = await self._count_before(late_before) - sum(excused.values())
         examples = sorted(
@@ -129,7 +134,7 @@ class KeyedCounter:
         )
 
     def _candidates(self, oldest: _Scan, now: int) -> list[str]:
-        """Return the keys that are saturated, or are likely to have the largest backlogs."""
+        """Return the concurrency keys that are saturated or likely to have the largest backlogs."""
         limits = self._limits
         running = sorted(limits.running, key=lambda key: key not in limits.saturated)
         seen = Counter(each.concurrency_key for each in oldest.positions if each.time <= now)
@@ -155,7 +160,11 @@ class KeyedCounter:
         return sum(each.time < time for each in divided.positions) + sum(await self._count(ranges))
 
     async def _scan(self, start: str, end: str) -> _Scan:
-        """Read entries by time.  Each page starts with another key or period than the last one."""
+        """Read up to PAGES_MAX pages of the by-time index.
+
+        Each page skips ahead to the next concurrency key or period, so that one key with a huge
+        backlog cannot fill all the pages.
+        """
         scan = _Scan()
         for _ in range(PAGES_MAX):
             (page,) = await self._read(_between(start, end, limit=PAGE_ENTRIES, keys_only=True))
@@ -172,7 +181,7 @@ class KeyedCounter:
     def _parse(self, page: RangeResult) -> list[Position]:
         positions = []
         for item in page.items:
-            with suppress(ValueError):  # somebody has stored something else
+            with suppress(ValueError):  # Skip keys that uring did not write.
                 positions.append(self._index.parse_entry(item.key.decode()))
         return positions
 

@@ -1,4 +1,7 @@
-"""The commands of keys, transactions and leases: arguments, engine request and reply."""
+"""Requests for keys, transactions and leases.
+
+Each class defines a request's fields, the engine command or query it becomes, and its reply.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ from uring.request_handlers.values import dumps, key_name, key_to_json, text_or_
 
 
 def previous_value(item: KeyValue | None) -> str | dict[str, bytes] | None:
-    """Return the value of a key before a change."""
+    """Return a key's previous value for a reply, or None if the key did not exist."""
     return None if item is None else text_or_base64(item.value)
 
 
@@ -58,8 +61,9 @@ def value_bytes(value: str | Base64) -> bytes:
 
 
 def _name(key: str | Base64) -> bytes:
-    """Return the name of a key in a transaction.  Raises BadRequest."""
-    if type(key) is str and key.isascii():  # the decoder has checked its length
+    """Return the internal name for a key in a transaction.  Raises BadRequest if it is too long."""
+    # For ASCII, the decoder's character limit is also the byte limit.
+    if type(key) is str and key.isascii():
         return CLIENT + key.encode()
     return key_name(value_bytes(key))
 
@@ -83,7 +87,7 @@ class Get(Read, frozen=True):
 
 
 class Repeatable(Write, frozen=True, kw_only=True):
-    """A write that is carried out once for each idempotency key."""
+    """A write that is safe to retry, because it is applied only once per idempotency key."""
 
     idempotency_key: IdempotencyKey | None = None
     stamp: Stamp | None = None
@@ -96,7 +100,10 @@ class Repeatable(Write, frozen=True, kw_only=True):
 
 
 class KeyChange(Repeatable, frozen=True, kw_only=True):
-    """A change of one key, if it has the revision ``if_revision``; 0 is that of a missing key."""
+    """A write to one key, with an optional precondition on the key's revision.
+
+    ``if_revision`` is the expected revision: 0 if the key must not exist, or "*" if it must exist.
+    """
 
     if_revision: Revision | Literal["*"] | None = None
 
@@ -104,7 +111,7 @@ class KeyChange(Repeatable, frozen=True, kw_only=True):
         raise NotImplementedError
 
     def changed(self, result: Any) -> Outcome:
-        """Return the outcome for the ``result`` of the operation."""
+        """Return the outcome when the operation was applied and produced ``result``."""
         raise NotImplementedError
 
     def command(self) -> commands.Command:
@@ -161,7 +168,7 @@ class Delete(KeyChange, frozen=True):
 
 
 class Cas(Repeatable, frozen=True):
-    """Store a value if the key has the value ``check``; None means that it must not exist."""
+    """Store a value if the current value equals ``check``; null means the key must not exist."""
 
     key: Key
     store: Value | Base64
@@ -197,7 +204,7 @@ class Look(Get, frozen=True):
 
 
 class List(Read, frozen=True):
-    """Read a page of keys.  ``cursor`` is that of the previous page."""
+    """Read a page of keys.  ``cursor`` comes from the previous page."""
 
     prefix: Prefix = ""
     delimiter: Annotated[str, Meta(pattern=r"^[\x00-\x7f]?\Z")] = ""
@@ -278,7 +285,7 @@ Operations: TypeAlias = Annotated[list[Operation], Meta(max_length=TXN_OPERATION
 
 
 class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
-    """A transaction in REST, where the idempotency key is a header."""
+    """A transaction's body in REST, where the idempotency key is sent as a header."""
 
     compare: Annotated[list[Comparison], Meta(max_length=TXN_OPERATIONS_MAX)] = []
     then: Operations = []
@@ -305,7 +312,7 @@ class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
         return sum(map(_size, filter(None, map(found, result.results))))
 
     def pieces(self, result: commands.TxnResult) -> Iterator[bytes]:
-        """Yield the JSON of the outcome, with at most one key in each piece."""
+        """Yield the reply's JSON in chunks that each contain at most one key."""
         head = {"succeeded": result.succeeded, "revision": result.revision, "results": []}
         yield dumps(head).removesuffix(b"]}")
         for place, each in enumerate(result.results):
@@ -335,7 +342,7 @@ def _operation(operation: Operation) -> Op:
 
 
 def found(result: Any) -> KeyValue | None:
-    """Return the key that an operation found, or that it has changed."""
+    """Return the key that an operation read, or its previous state for a put or delete."""
     if type(result) is commands.PutResult:
         return result.previous
     items = result.items if type(result) is commands.RangeResult else result.previous
@@ -346,12 +353,12 @@ def found(result: Any) -> KeyValue | None:
 
 
 def lease_to_json(lease: commands.Lease) -> dict[str, Any]:
-    """Return a lease; ``ttl`` is in seconds."""
+    """Return a lease as a JSON object, with ``ttl`` in seconds."""
     return {"id": lease.id, "ttl": lease.ttl_ms / 1000}
 
 
 class LeaseChange(Write, frozen=True):
-    """A change of a lease, which fails if the lease has expired."""
+    """A lease operation, which returns 404 if the lease does not exist or has expired."""
 
     def outcome(self, result: commands.Lease) -> Outcome:
         if result.ttl_ms:
@@ -360,7 +367,7 @@ class LeaseChange(Write, frozen=True):
 
 
 class GrantBody(Arguments, frozen=True):
-    """A grant in REST, where the idempotency key is a header."""
+    """A lease grant's body in REST, where the idempotency key is sent as a header."""
 
     ttl: Ttl
 

@@ -1,7 +1,9 @@
-"""The queues of locks, semaphores and elections, as an operator sees them and breaks them.
+"""Lets operators inspect and break locks, semaphores and elections.
 
-:mod:`uring.core.recipes.locks` has their rules.  Locks have no common prefix, so they are found
-through their leases.  Names are given as clients see them, without their key space.
+Each process that holds or waits for a lock has one key in the lock's queue, called its *turn*;
+:mod:`uring.core.recipes.locks` defines the rules.  Locks have no common key prefix, so they are
+discovered by listing leases.  Lock names here are those that clients use, without the internal
+``CLIENT`` prefix.
 """
 
 from __future__ import annotations
@@ -33,24 +35,25 @@ from uring.errors import NotFound
 from uring.utils.batching import batched
 
 SEARCH_QUERIES = 16
-"""The number of lists of leases in one search.  Those of etcd are short."""
+"""The maximum number of lease listings per search.  One may not be enough, because the etcd engine
+returns short pages."""
 QUEUES_PER_READ = 100
-"""Fewer than the operations of a transaction."""
+"""The number of queues per read request, kept below the limit on operations per transaction."""
 PAGE_KEYS = 1000
 PAGE_BYTES = 256 << 10
 FEW_TURNS = 500
-"""More keys are sorted, or turned into JSON, in a thread."""
+"""With more turns than this, sorting and JSON conversion run in a thread."""
 
 
 @frozen
 class Turn:
-    """The key of one process in a queue."""
+    """One process's key in a lock's queue."""
 
     item: KeyValue
     limit: float
-    """The greatest number of holders that it tolerates; infinite for a reader."""
+    """The maximum number of simultaneous holders this process allows; infinite for a reader."""
     value: bytes
-    """The value without the mark of the limit."""
+    """The value that the process stored, without the marker that encodes ``limit``."""
 
     @classmethod
     def of(cls, item: KeyValue) -> Turn:
@@ -63,7 +66,7 @@ class Turn:
 
 @frozen
 class Queue:
-    """The processes that hold a lock, and those that wait for it, in the order of arrival."""
+    """A lock's holders and waiters, each in order of arrival."""
 
     name: bytes
     holders: Sequence[Turn]
@@ -71,7 +74,7 @@ class Queue:
 
     @classmethod
     def of(cls, name: bytes, items: Iterable[KeyValue]) -> Queue:
-        """Return the queue in ``items``, which may include other keys."""
+        """Build the lock's queue from ``items``, ignoring unrelated keys."""
         own = (Turn.of(item) for item in items if _is_turn(name, item))
         turns = sorted(own, key=lambda turn: turn.token)
         held = count_holders(turn.limit for turn in turns)
@@ -79,12 +82,19 @@ class Queue:
 
 
 def _is_turn(name: bytes, item: KeyValue) -> bool:
-    """The key of a worker ends with its lease, too, but breaking a lock must not end a worker."""
+    """Return whether ``item`` is a key in the queue of the lock ``name``.
+
+    Worker keys also end with their lease ID and so look like queue keys.  They are excluded,
+    because breaking a lock must not revoke a worker's lease.
+    """
     return is_in_queue(name, item.key, item.lease) and not is_worker_key(item.key)
 
 
 async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes], int]:
-    """Return the locks of some leases above ``after``, and the last lease, 0 if none follows."""
+    """Find lock names in one page of leases, starting after the lease ID ``after``.
+
+    Return the names and the ``after`` value for the next page, which is 0 after the last page.
+    """
     names = set[bytes]()
     left = LEASES_SHOWN
     for _ in range(SEARCH_QUERIES):
@@ -101,7 +111,7 @@ async def find_names(engine: Engine, after: int, stale: bool) -> tuple[set[bytes
 
 
 async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[bytes]:
-    """Return the keys of a lease, of which a list has only the first ones."""
+    """Return a lease's keys, with an extra read if the lease listing truncated them."""
     names = [item.name for item in holder.items]
     lease = holder.lease.id
     is_worker = any(purpose_of(item.key, lease) == "worker" for item in holder.items)
@@ -111,7 +121,7 @@ async def _keys_of(engine: Engine, holder: LeaseHolder, stale: bool) -> list[byt
 
 
 async def read_queues(engine: Engine, names: Sequence[bytes], stale: bool = False) -> list[Queue]:
-    """Return the queues of those locks among ``names`` that somebody holds."""
+    """Return the queues of the named locks, omitting locks that nobody holds."""
     queues: list[Queue] = []
     for batch in batched(names, QUEUES_PER_READ):
         first_pages = await read(engine, *map(_page, batch), stale=stale)
@@ -129,7 +139,7 @@ def _held_queues(names: Sequence[bytes], items: Sequence[list[KeyValue]]) -> lis
 
 
 async def _read_rest(engine: Engine, name: bytes, page: RangeResult, stale: bool) -> list[KeyValue]:
-    """Return the keys of the first ``page``, and those of the lock on the following pages."""
+    """Return the keys in the first ``page``, plus the lock's keys from all remaining pages."""
     items = list(page.items)
     while page.more:
         (page,) = await read(engine, _page(name, page.items[-1].name + b"\0"), stale=stale)
@@ -143,10 +153,11 @@ def _page(name: bytes, start: bytes = b"") -> Range:
 
 
 async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
-    """End the turns of all holders, or only the one with ``token``; return what was removed.
+    """Remove all of a lock's holders, or only the holder or waiter with the fencing ``token``.
 
-    This revokes their leases, as if their processes had died.  A client of etcd or of the REST API
-    would not notice that only its key is deleted.  Raises NotFound and other UringErrors.
+    Their leases are revoked, as if the processes had died.  Deleting only the key is not enough,
+    because etcd and REST clients would not notice it.  Returns the removed turns.  Raises NotFound
+    and other UringErrors.
     """
     engine.require(needed(DeleteRange(CLIENT + name + b"/")))
     text = name.decode(errors="replace")
@@ -159,12 +170,13 @@ async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
         raise NotFound(f"no process holds or awaits the lock {text!r} with the token {token}")
     items = [turn.item for turn in (*holders, *waiters)]
     leases = {item.lease for item in items if is_lock_key(item.key, item.lease)}
-    for lease in leases:  # if the caller may not end one of them, nothing is changed
+    # Check access to every lease first, so that a permission error leaves the lock unchanged.
+    for lease in leases:
         await read(engine, GetLease(lease))
     for item in items:
         if item.lease in leases:
             await write(engine, Revoke(item.lease))
-        else:  # it was restored from a backup, or imported
+        else:  # The key has no lease of its own, because it was restored or imported.
             is_same = Compare(item.name, "create", "=", item.create_revision)
             await write(engine, Txn((is_same,), (DeleteRange(item.name),)))
     return Queue(name, holders, waiters)

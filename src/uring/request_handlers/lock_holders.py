@@ -1,4 +1,4 @@
-"""The tasks that list locks and leases with their holders, and that break a lock."""
+"""Requests that list locks and leases with their holders, or break a lock."""
 
 from __future__ import annotations
 
@@ -26,16 +26,19 @@ from uring.request_handlers.lock_admin import (
 from uring.request_handlers.values import text_or_base64
 
 LOCK_VALUE_BYTES = 256
-"""Bytes of the value that the holder of a lock has stored, in a list."""
+"""Listings truncate a lock holder's value to this many bytes."""
 
 
 class _LeasePage(ReadingTask, frozen=True):
-    """A page that begins after a lease.  The IDs from 2^63 on are etcd's negative ones."""
+    """A request for the page of results that follows the lease ID ``after``.
+
+    IDs of 2^63 and above represent etcd's negative lease IDs.
+    """
 
     after: int = 0
 
     def __post_init__(self) -> None:
-        if not 0 <= self.after < ID_END:  # msgspec has no bounds of this size
+        if not 0 <= self.after < ID_END:  # msgspec's constraints cannot express a bound this large.
             raise ValueError('after must be the value of "after" from the previous page')
 
 
@@ -47,7 +50,7 @@ class ListLocks(_LeasePage, frozen=True):
         if not self.name:
             found, last = await find_names(engine, self.after, is_stale)
             names = sorted(name for name in found if name.startswith(self.prefix.encode()))
-        else:  # one lock needs no pages
+        else:  # A lookup by name needs no pagination.
             names = [self.name.encode()] if self.name.startswith(self.prefix) else []
             last = 0
         queues = await read_queues(engine, names, is_stale)
@@ -96,11 +99,14 @@ def _queue_to_json(engine: Engine, queue: Queue) -> dict[str, Any]:
 
 
 def _with_age(engine: Engine, turn: Turn, held: bytes | None) -> dict[str, Any]:
-    """Return a turn with the time for which it has ``held`` a lock, or else has waited."""
+    """Return a turn as JSON, with the seconds it has held the lock ``held`` (or waited,
+    if None).
+    """
     lease = turn.item.lease
     seconds, is_exact = engine.held_since(lease, held) if lease else (0.0, False)
     if held is not None and turn.limit > 1 and is_exact:
-        # The node counts from the last release, but this may have been a holder before it.
+        # The node measures from the lock's last release.  A shared lock may have had this holder
+        # before that release, so the time is exact only if the lease is about as old.
         is_exact = engine.held_since(lease, None)[0] - seconds < 1
     return {**_turn_to_json(turn), "seconds": round(seconds, 3), "exact": is_exact}
 
@@ -116,7 +122,7 @@ def _turn_to_json(turn: Turn) -> dict[str, Any]:
 
 
 def _holder_to_json(engine: Engine, holder: LeaseHolder) -> dict[str, Any]:
-    """Return a lease with the lock and the node of the ring that it is for."""
+    """Return a lease as JSON, including the lock or ring node that it belongs to."""
     keys = [item for item in holder.items if item.name[:1] == CLIENT]
     locks = [item for item in keys if is_lock_key(item.key, holder.lease.id)]
     lock = None

@@ -1,4 +1,4 @@
-"""The commands of locks on the WebSocket.  ``websocket/locks.py`` carries out Lock."""
+"""The WebSocket messages Lock and Unlock.  ``websocket/locks.py`` implements Lock."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ class _LockKey(Arguments, frozen=True):
     lease: Id
 
     def key(self) -> bytes:
-        """Return the name of the client's key in the queue.  Raises BadRequest."""
+        """Return the internal name of this client's key in the lock's queue.  Raises BadRequest."""
         if not is_valid_name(self.name):
             raise BadRequest(f"the name of the lock is not valid: {NAME_RULE}")
         return key_name(lock_key(self.name, self.lease))
 
 
 class Lock(_LockKey, frozen=True):
-    """Join the queue of a lock or, with ``token``, resume.  With ``ttl``, the lease is granted."""
+    """Join a lock's queue, or resume with ``token``.  With ``ttl``, also grant the lease."""
 
     ttl: Ttl | None = None
     value: Value | Base64 = ""
@@ -33,12 +33,13 @@ class Lock(_LockKey, frozen=True):
 
 
 class Unlock(_LockKey, frozen=True):
-    """Revoke the lease, and tell whether its key had ``token`` until then."""
+    """Revoke the lease, and report whether its key still had ``token``."""
 
     token: Id
 
     def commands(self) -> Retryable:
         key = self.key()
-        # With a write, the comparison has its place in the log, just before the end of the lease.
+        # The delete makes this transaction a write, so the comparison goes through the log and is
+        # evaluated immediately before the revocation.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
         return Retryable([check, Revoke(self.lease)])

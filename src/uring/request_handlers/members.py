@@ -1,4 +1,4 @@
-"""The commands of the cluster's members: arguments, and what the node does."""
+"""Requests that list, add and remove cluster members, or transfer leadership."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from uring.request_handlers.decode import check_address
 
 
 async def _learn_members(engine: Engine) -> None:
-    """Wait until this node knows the members; without a quorum, its own knowledge must suffice.
+    """Wait until this node's member list is up to date.
 
-    Raises Unavailable if it has none, such as while it joins.
+    Without a quorum, fall back to the node's local list.  Raises Unavailable if that list does not
+    include the node itself, for example while it is joining.
     """
     try:
         await engine.catch_up()
@@ -65,7 +66,7 @@ class MemberChange(ChangingTask, frozen=True):
 
 class AddNode(MemberChange, frozen=True):
     address: str | None = None
-    """Where the new member listens; needed if it has never connected to this cluster."""
+    """The new member's host:port.  Required if it has never connected to this cluster."""
 
     def apply(self, engine: Engine) -> Deferred[None]:
         address = None if self.address is None else check_address(self.address)
@@ -76,7 +77,7 @@ class RemoveNode(MemberChange, frozen=True):
     force: bool = False
 
     def apply(self, engine: Engine) -> Deferred[None]:
-        if self.id == engine.status()["id"]:  # its answer might not arrive
+        if self.id == engine.status()["id"]:  # A removed node might not deliver its reply.
             raise Conflict(
                 f"a node cannot remove itself; ask another member to remove node {self.id}"
             )

@@ -1,4 +1,4 @@
-"""Reads the keys of recipes that have one folder for each named set."""
+"""Helpers for reading timers and assignments, which store each named set under its own prefix."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ def prefix_range(prefix: str, **options: Any) -> Range:
 
 
 async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:
-    """Return the names of the folders below ``prefix``."""
+    """Return the set names under ``prefix``: the key segments between it and the next slash."""
     everything = prefix_range(prefix, limit=SETS_MAX, keys_only=True, delimiter=b"/")
     (found,) = await read(engine, replace(everything, prefix=len(everything.key)), stale=is_stale)
     names = []
     for folder in found.folders:
-        with suppress(UnicodeError):  # programs may keep other keys there
+        with suppress(UnicodeError):  # Applications may store unrelated keys under the same prefix.
             names.append(folder[len(everything.key) : -1].decode())
     return names

@@ -1,4 +1,4 @@
-"""The tasks that show one node's view of the cluster: its members, events and findings."""
+"""Requests for one node's view of the cluster: members, recent events and diagnosed problems."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class GetCluster(Task, frozen=True):
 
 class GetTimeline(Task, frozen=True):
     last: Revision = 86_400
-    """Seconds."""
+    """How far back to report, in seconds."""
 
     async def run(self, engine: Engine) -> Outcome:
         return 200, engine.history(self.last), None
@@ -26,10 +26,10 @@ class GetWarnings(GetTimeline, frozen=True):
 
 class GetFindings(Task, frozen=True):
     is_secure: bool = False
-    """Whether the client uses TLS, which the commands in the advice then do as well."""
+    """Whether the client uses TLS.  If so, suggested commands use https:// addresses too."""
 
     async def run(self, engine: Engine) -> Outcome:
-        # Imported when needed, to save memory.
+        # Imported lazily to save memory.
         from uring.core.diagnosis.cluster_view import SECURE
         from uring.core.diagnosis.diagnose import diagnose_from_node
 

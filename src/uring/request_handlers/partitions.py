@@ -1,4 +1,4 @@
-"""The tasks of partitions: their state, and the actions of operators."""
+"""Requests that show partitions, and operator actions such as drain and pause."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from uring.errors import Conflict, NotFound
 from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
 
 ATTEMPTS = 10
-"""How often an action is tried if its keys change meanwhile."""
+"""The maximum number of attempts for an action that conflicts with concurrent changes."""
 
 Numbers: TypeAlias = Annotated[list[int], Meta(min_length=1, max_length=COUNT_MAX)]
 
@@ -40,7 +40,7 @@ class GetPartitions(ReadingTask, frozen=True):
 
 
 class Steer(ChangingTask, frozen=True):
-    """Commit an action, and return the partitions as they are then."""
+    """Apply an operator's action, and return the resulting state of the partitions."""
 
     name: str
     action: Literal["drain", "undrain", "pause", "resume", "end-wait"]
@@ -62,7 +62,8 @@ class Steer(ChangingTask, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         keys = partitions_range(self.name)
-        # Without this, a token that may only read would succeed if nothing has to change.
+        # Check permission up front.  Otherwise, a read-only token would succeed whenever the action
+        # has nothing to change.
         engine.require(Permission("write", ((keys.key, keys.end),)))
         for _ in range(ATTEMPTS):
             found = await _load(engine, self.name)

@@ -9,26 +9,28 @@ from uring.core.engine.interface import Engine
 from uring.request_handlers.arguments import Outcome, Task
 
 DISK_FREE_BYTES_MIN = 64 * 2**20
-"""With less space, the node is about to stop."""
+"""The "disk" check fails below this much free space, because the node is about to stop."""
 BEHIND_MAX = 10_000
-"""The number of committed entries that may wait to be applied."""
+"""The "applied" check fails if more committed entries than this are waiting to be applied."""
 
 TOLERATED = ("disk", "alarms")
-"""Checks that do not make a node unready: with a nearly full disk, it still serves reads and
-deletes, and the disks of all nodes may fill up at the same time.  The same holds for etcd."""
+"""Checks whose failure does not make a node unready.  A node with a nearly full disk still serves
+reads and deletes, and all nodes' disks may fill up at the same time.  The same applies to etcd's
+alarms."""
 
 Checks: TypeAlias = Mapping[str, tuple[bool, str]]
-"""For each check whether it succeeded, and details."""
+"""Maps each check's name to whether it passed and a detail message."""
 
 
 def ready(status: dict[str, Any], disk_free: float) -> Checks:
-    """Return the checks of /readyz: whether the node serves clients."""
+    """Evaluate the /readyz checks for a node with this ``status``."""
     behind = status["commit_index"] - status["applied_index"]
     is_member = status["role"] != "NonMember"
     unavailable = status["unavailable"]
     is_full = 0 <= disk_free < DISK_FREE_BYTES_MIN or "space" in status["fault_codes"]
     is_faulty = any(code not in ("space", "alarm") for code in status["fault_codes"])
-    # Clients without a token can see here whether this is the right cluster.
+    # /readyz needs no token, so the cluster ID lets any client verify that it reached the right
+    # one.
     member = f"node {status['id']} of cluster {status['cluster']}" if is_member else unavailable
     faults = f"{', '.join(status['fault_codes'])}: {'; '.join(status['faults'])}"
     left = [f"{int(disk_free)} bytes left"] if disk_free >= 0 else []
@@ -48,7 +50,10 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
 
 
 def report(checks: Checks, verbose: bool) -> tuple[int, str]:
-    """Return the status, and a line for each failed check, or for each one if ``verbose``."""
+    """Return the HTTP status and body for /readyz.
+
+    The body lists the failed checks if the node is not ready, or all checks if ``verbose``.
+    """
     is_ready = all(is_ok or name in TOLERATED for name, (is_ok, _) in checks.items())
     lines = []
     for name, (is_ok, detail) in checks.items():

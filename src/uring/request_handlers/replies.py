@@ -1,4 +1,4 @@
-"""Results and errors as status codes and JSON, for REST and the WebSocket."""
+"""Converts engine results and errors to status codes and JSON, for REST and the WebSocket API."""
 
 from __future__ import annotations
 
@@ -34,9 +34,10 @@ TITLES = {
 }
 
 PIECES_BYTES = 4 << 20
-"""The result of a transaction with larger values is encoded in several turns of the reactor."""
+"""A transaction's reply is encoded over several reactor iterations if its values exceed
+this size."""
 ESCAPE_BYTES = len("\\u0000")
-"""The most that JSON needs for one byte of a value."""
+"""The worst-case JSON size of one byte of a value."""
 
 JSON = b"application/json"
 PROBLEM = b"application/problem+json"
@@ -51,12 +52,13 @@ class Response(Struct, frozen=True, gc=False):
     kind: bytes = JSON
     retry_after: int | None = None
     etag: int | None = None
-    """The revision of the value in the body."""
+    """The revision of the value in the body, sent as the ETag header."""
     allow: bytes | None = None
 
     def headers(self) -> list[tuple[bytes, bytes]]:
         found = [(b"Content-Type", self.kind), (b"Content-Length", b"%d" % len(self.body))]
-        if self.code == 304:  # they would describe the value that the client has (RFC 9110, 8.6)
+        # In a 304, these headers would describe the client's cached value (RFC 9110, 8.6).
+        if self.code == 304:
             found.clear()
         if self.etag is not None:
             found.append((b"ETag", b'"%d"' % self.etag))
@@ -70,7 +72,7 @@ class Response(Struct, frozen=True, gc=False):
 
 
 def phrase(status: int) -> bytes:
-    """Return the reason phrase of a status line."""
+    """Return the HTTP reason phrase for a status code."""
     return TITLES[status].encode()
 
 
@@ -99,7 +101,7 @@ def token_to_json(token: Token) -> dict[str, Any]:
 
 
 def to_error(result: Any) -> UringError:
-    """Return the error that ``result`` stands for."""
+    """Convert a failed engine ``result`` to the UringError that the client should get."""
     if isinstance(result, Refused):
         return (error_class(result.code, Conflict.status) or Conflict)(result.reason)
     return result if isinstance(result, UringError) else INTERNAL
@@ -109,7 +111,7 @@ def to_error(result: Any) -> UringError:
 
 
 class _TextReply(Struct, frozen=True, gc=False):
-    """The most frequent reply; msgspec encodes it in half the time of a dictionary."""
+    """The most common kind of reply.  msgspec encodes a struct twice as fast as a dictionary."""
 
     rid: int
     code: int
@@ -117,7 +119,7 @@ class _TextReply(Struct, frozen=True, gc=False):
 
 
 Encode: TypeAlias = Callable[[Any], Any]
-"""Gives a message the form in which it is sent: JSON, unless the client is in this process."""
+"""Serializes an outgoing message.  This produces JSON, except for an in-process client."""
 
 
 def reply(rid: int, code: int, data: Any, encode: Encode = dumps) -> Any:
@@ -127,12 +129,12 @@ def reply(rid: int, code: int, data: Any, encode: Encode = dumps) -> Any:
 
 
 def refusal(rid: int | None, error: UringError, encode: Encode = dumps, **more: Any) -> Any:
-    """Return the reply to a command that is refused; ``more`` is added to the problem object."""
+    """Return the reply to a rejected command.  ``more`` adds fields to the problem object."""
     return encode({"rid": rid, "code": error.status, "data": None, "error": problem(error, **more)})
 
 
 def result_reply(arguments: Any, result: Any, encode: Encode = dumps) -> Any:
-    """Return the reply to a command or query with the engine's ``result``."""
+    """Return the encoded reply to a command or query, given the engine's ``result``."""
     if type(result) is Forgotten and not arguments.shows_old_values():
         result = result.result
     if isinstance(result, (UringError, Refused)):
@@ -146,19 +148,19 @@ def result_reply(arguments: Any, result: Any, encode: Encode = dumps) -> Any:
 
 
 def result_size(arguments: Write | Read, result: Any) -> int:
-    """Return the size of the values in the reply with ``result``."""
+    """Return the total size in bytes of the values in the reply for ``result``."""
     return 0 if isinstance(result, (UringError, Refused)) else arguments.size(result)
 
 
 class LargeReply(Struct, frozen=True):
-    """A reply that is encoded while its pieces are taken; each tells whether it is the last one."""
+    """A reply that is encoded lazily.  ``pieces`` yields (chunk, is_last) pairs."""
 
     size: int
     pieces: Iterator[tuple[bytes, bool]]
 
 
 def large_reply(arguments: Any, result: Any) -> LargeReply:
-    """Return the same as :func:`result_reply`, without encoding anything yet."""
+    """Like :func:`result_reply`, but defer the encoding until the chunks are consumed."""
     size = result_size(arguments, result)
 
     def pieces() -> Iterator[tuple[bytes, bool]]:
@@ -173,45 +175,50 @@ def large_reply(arguments: Any, result: Any) -> LargeReply:
 
 
 def outcome_reply(arguments: Any, outcome: Outcome, encode: Encode = dumps) -> Any:
-    """Return the reply with the status and the data of ``outcome``.
+    """Return a reply with the status and data from ``outcome``, ignoring its error.
 
-    If the state does not allow a change, such as a compare-and-swap, the reply has the present
-    state, and no error.
+    A write that the current state prevents, such as a failed compare-and-swap, is answered with
+    that state as its data, rather than with an error object.
     """
     status, data, _ = outcome
-    return reply(getattr(arguments, "rid", 0), status, data, encode)  # REST has no rids
+    return reply(getattr(arguments, "rid", 0), status, data, encode)  # REST requests have no rid.
 
 
 @define(eq=False)
 class BatchReply:
-    """Collects one reply for each of ``count`` commands, and passes them to ``done`` as an array.
+    """Collects the replies to a batch of ``count`` commands, then calls ``done`` with a JSON array.
 
-    Together they have at most ``bytes_max`` bytes; an error replaces each reply beyond that.
+    A reply that would take the total size above ``bytes_max`` is replaced by an error.
     """
 
     count: int
     bytes_max: int
     done: Callable[[bytes], None]
     with_rids: bool = True
-    """Whether the replies keep their field ``rid``, the first one."""
+    """Whether to keep ``rid``, the first field of each reply."""
     _replies: dict[int, bytes] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
     _wasted: int = field(default=0, init=False)
-    """The size of the replies that were encoded, and did not fit."""
+    """The total size of the replies that were encoded but then did not fit."""
 
     def put_result(self, position: int, arguments: Write | Read, result: Any) -> None:
-        """Add the reply with a result of the engine, which is not encoded if it cannot fit."""
+        """Add the reply for an engine result.  Skip encoding it if it is too large to fit."""
         is_read = isinstance(arguments, Read)
         size = result_size(arguments, result)
         if self._wasted > self.bytes_max:
-            size *= ESCAPE_BYTES  # from now on, only replies that certainly fit are encoded
+            # Too much encoding has been wasted, so assume worst-case escaping from here on.
+            size *= ESCAPE_BYTES
         if self._size + size > self.bytes_max:
             self._add(position, self._too_large(getattr(arguments, "rid", 0), is_read))
         else:
             self.put(position, result_reply(arguments, result), is_read)
 
     def put(self, position: int, reply: bytes, is_read: bool = True) -> None:
-        """Add the reply to the command at ``position``, which changed nothing if ``is_read``."""
+        """Add the encoded reply for the command at ``position``.
+
+        ``is_read`` means that the command changed nothing, which selects the error for an oversized
+        reply.
+        """
         if self._size + len(reply) > self.bytes_max:
             self._wasted += len(reply)
             rid = msgspec.json.decode(reply[: reply.index(b",")] + b"}")["rid"]
@@ -238,12 +245,12 @@ class BatchReply:
 
 
 def refused(error: UringError, **more: Any) -> Response:
-    """Return the response to a request that is refused; ``more`` is added to the problem object."""
+    """Return the HTTP response for ``error``.  ``more`` adds fields to the problem object."""
     return Response(error.status, dumps(problem(error, **more)), PROBLEM, error.retry_after)
 
 
 def last_response(error: UringError, *headers: bytes) -> bytes:
-    """Return a whole response, after which the connection is closed."""
+    """Return a complete HTTP error response as bytes, to send before closing the connection."""
     response = refused(error)
     lines = [b"HTTP/1.1 %d %b" % (response.code, phrase(response.code)), b"Connection: close"]
     lines += [b"%b: %b" % field for field in response.headers()]
@@ -251,7 +258,7 @@ def last_response(error: UringError, *headers: bytes) -> bytes:
 
 
 def not_allowed(allow: bytes, advice: str = "") -> Response:
-    """Return the response if the path supports only the methods in ``allow``."""
+    """Return a 405 response for a path that supports only the methods in ``allow``."""
     detail = f"this path supports {allow.decode()}" + (f"; {advice}" if advice else "")
     body = dumps(problem(MethodNotAllowed(detail)))
     return Response(MethodNotAllowed.status, body, PROBLEM, allow=allow)

@@ -1,4 +1,4 @@
-"""The commands of the ring: their arguments, and their outcomes."""
+"""Requests that read and change the ring, which assigns vnodes (virtual nodes) to named nodes."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ CHANGE = Permission("write", ((ring_range(DEFAULT).key, b""),))
 
 
 def _changeable(engine: Engine, permission: Permission = CHANGE) -> Rings:
-    """Return the rings if the client may change them, even if nothing will have to be changed."""
+    """Check ``permission`` and return the interface for changing the ring.
+
+    Checking up front rejects an unauthorized request even if it would have changed nothing.
+    """
     engine.require(permission)
     return Rings(engine)
 
@@ -44,7 +47,7 @@ async def _ring(rings: Rings) -> Outcome:
 
 
 class View(ReadingTask, frozen=True):
-    """Arguments of a request that only reads the ring."""
+    """A read-only request whose reply is computed from the current ring."""
 
     def view(self, ring: Ring) -> Any:
         raise NotImplementedError
@@ -65,7 +68,7 @@ class SetSize(ChangingTask, frozen=True):
     strategy: Literal["continuous", "minimal"] = "minimal"
     replicas: Annotated[int, Meta(ge=1, le=REPLICAS_MAX)] = 1
     hold: bool | None = None
-    """Whether vnodes wait for a worker that has ended; None: do not change this."""
+    """Whether a worker's vnodes wait for it to return after it exits.  None keeps the setting."""
 
     async def run(self, engine: Engine) -> Outcome:
         rings = _changeable(engine)
@@ -77,7 +80,7 @@ class SetSize(ChangingTask, frozen=True):
 
 
 class GetNodes(View, frozen=True):
-    """Read ``count`` nodes in the order of adding, from position ``start`` on."""
+    """Read ``count`` nodes from position ``start``, in the order they were added."""
 
     format: Format = "vnodes"
     start: Annotated[int, Meta(ge=0, le=NODES_MAX)] = 0
@@ -114,7 +117,7 @@ class NewNode(Arguments, frozen=True):
 
 
 class Change(Arguments, frozen=True):
-    """Several changes of the ring at once."""
+    """A set of ring changes that are applied together."""
 
     add: Annotated[list[NodeName | NewNode], Meta(max_length=NODES_MAX)] = []
     remove: Nodes = []
@@ -137,7 +140,7 @@ class Plan(Change, View, frozen=True):
 
 
 class PlannedChange(Change, frozen=True, kw_only=True):
-    """The field ``plan`` of the reply to Plan."""
+    """The ``plan`` field of a Plan reply."""
 
     revision: Revision
     digest: Annotated[str, Meta(max_length=64)]
@@ -160,7 +163,7 @@ class GetVnode(View, frozen=True):
 
 
 class GetHandoffs(View, frozen=True):
-    """Read unfinished hand-offs from vnode ``start`` on; ``source`` selects those of one node."""
+    """List unfinished handoffs from vnode ``start`` on; ``source`` filters by node."""
 
     source: Zone = ""
     start: Annotated[int, Meta(ge=0, le=STORED_SIZE_MAX)] = 0
@@ -171,7 +174,7 @@ class GetHandoffs(View, frozen=True):
 
 
 class Abandon(ChangingTask, frozen=True):
-    """Give up a node that will not come back."""
+    """Abandon a node that will never return."""
 
     node: NodeName
 
@@ -180,7 +183,7 @@ class Abandon(ChangingTask, frozen=True):
 
 
 class Join(ChangingTask, frozen=True):
-    """Take part in hand-offs as a node."""
+    """Join as a node that takes part in handoffs."""
 
     node: NodeName
     instance: Annotated[str, Meta(min_length=1, max_length=64)]
@@ -189,7 +192,7 @@ class Join(ChangingTask, frozen=True):
     weight: Weight = 1
     zone: Zone = ""
     add: bool = True
-    """Whether to add the node if the ring does not have it."""
+    """Whether to add the node to the ring if it is not already there."""
 
     async def run(self, engine: Engine) -> Outcome:
         node = plans.NewNode(self.node, self.weight, self.zone, is_worker=True)
@@ -200,11 +203,11 @@ class Join(ChangingTask, frozen=True):
 
 
 class Renew(KeepAlive, frozen=True):
-    """Renew the lease of a node."""
+    """Renew a node's lease."""
 
 
 class FinishHandoff(ChangingTask, frozen=True):
-    """Make the assigned node the owner of a vnode, because it has received the data."""
+    """Make the assigned node the vnode's owner once it has received the data."""
 
     vnode: Vnode
     lease: LeaseId

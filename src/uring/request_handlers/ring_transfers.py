@@ -1,6 +1,7 @@
-"""The commands for hand-offs with transfers (:mod:`uring.core.ring.transfers`).
+"""Requests for vnode handoffs that use explicit transfers (:mod:`uring.core.ring.transfers`).
 
-Those with the name of a command in :mod:`uring.request_handlers.ring` extend it.
+A class with the same name as one in :mod:`uring.request_handlers.ring` extends that request and
+replaces it in the protocol.
 """
 
 from __future__ import annotations
@@ -22,10 +23,10 @@ Count: TypeAlias = Annotated[int, Meta(ge=1, le=transfers.LIMIT_MAX)]
 
 
 def _show_transfer(handoff: dict[str, Any], found: transfers.Transfers) -> None:
-    """Show the transfer of a vnode, also if it can no longer be finished but only cancelled.
+    """Add the vnode's transfer to ``handoff``, even if the transfer can only be cancelled.
 
-    The transfers must have been read before the ring.  Otherwise, a hand-off that is finished in
-    between would look as if it had been cancelled.
+    The caller must read the transfers before the ring.  Otherwise, a handoff that finishes between
+    the two reads would appear to have been cancelled.
     """
     began, transfer = found.by_vnode.get(handoff["vnode"], (0, None))
     if transfer is not None and transfer.source == handoff["owner"]:
@@ -34,7 +35,7 @@ def _show_transfer(handoff: dict[str, Any], found: transfers.Transfers) -> None:
 
 
 class GetVnode(ring.GetVnode, frozen=True):
-    """Read the owner of a vnode, and the node that it is assigned to."""
+    """Read a vnode's owner and its assigned node."""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         found = await transfers.read_transfers(Rings(engine), is_stale)
@@ -44,7 +45,7 @@ class GetVnode(ring.GetVnode, frozen=True):
 
 
 class GetHandoffs(ring.GetHandoffs, frozen=True):
-    """Read the workers, the unfinished hand-offs, and the limits of transfers."""
+    """Read the workers, unfinished handoffs, and transfer limits."""
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         found = await transfers.read_transfers(Rings(engine), is_stale)
@@ -55,7 +56,7 @@ class GetHandoffs(ring.GetHandoffs, frozen=True):
 
 
 class Join(ring.Join, frozen=True):
-    """Take part in hand-offs as a node."""
+    """Join as a node that takes part in handoffs."""
 
     async def run(self, engine: Engine) -> Outcome:
         status, lease, error = await super().run(engine)
@@ -63,7 +64,7 @@ class Join(ring.Join, frozen=True):
 
 
 class Limit(ChangingTask, frozen=True):
-    """Set how many transfers there may be at a time."""
+    """Limit the number of concurrent transfers."""
 
     per_node: Count
     in_all: Count
@@ -76,7 +77,7 @@ class Limit(ChangingTask, frozen=True):
 
 
 class BeginHandoff(ChangingTask, frozen=True):
-    """Begin to transfer a vnode to the node that it is assigned to."""
+    """Start transferring a vnode to its assigned node."""
 
     vnode: ring.Vnode
     lease: LeaseId
@@ -88,7 +89,7 @@ class BeginHandoff(ChangingTask, frozen=True):
 
 
 class CancelHandoff(ChangingTask, frozen=True):
-    """End a transfer without a change of the owner."""
+    """Cancel a transfer without changing the owner."""
 
     vnode: ring.Vnode
     lease: LeaseId

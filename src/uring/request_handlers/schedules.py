@@ -1,4 +1,4 @@
-"""The tasks of schedules: their state and history, and the actions of operators."""
+"""Requests that show schedules and their history, or pause, resume and trigger a schedule."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The actions of operators on timers: run one now, retry it, cancel it, and retry failed ones."""
+"""Operator actions on timers: trigger, retry or cancel one timer, or retry all failed timers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from uring.request_handlers.timer_sets import require_set, set_warning
 from uring.utils.batching import batched
 
 NAMES_PER_TXN = 16
-"""So many timers with the largest data fit into a request to etcd."""
+"""Timers per transaction.  This many fit into one etcd request even with the largest data."""
 
 Changes: TypeAlias = dict[str, str | None]
 
@@ -40,7 +40,7 @@ class SteerTimer(ChangingTask, frozen=True):
     timer: str
     action: Literal["trigger", "retry", "cancel"]
     caller: str
-    """Takes the place of the process in the history."""
+    """Who made the request.  The timer's history shows this in place of a process name."""
 
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
@@ -76,12 +76,12 @@ class SteerTimer(ChangingTask, frozen=True):
 
 @frozen
 class Cancellation:
-    """Cancels timers, even if the disk is full or they keep changing."""
+    """Cancels timers, even if the disk is full or the timers are being modified concurrently."""
 
     keys: Keys
     caller: str
     concurrency_key: str | None = None
-    """If given, timers with another key or without one stay."""
+    """If set, cancel only the timers that have this concurrency key."""
 
     def applies_to(self, timer: KeyValue) -> bool:
         if self.concurrency_key is None:
@@ -90,7 +90,10 @@ class Cancellation:
         return record is not None and record.concurrency_key == self.concurrency_key
 
     async def commit(self, engine: Engine, names: Sequence[str]) -> int:
-        """Return the number of cancelled timers."""
+        """Cancel the named timers, and return how many were cancelled.
+
+        If the disk is full, retry without adding the cancellations to the history.
+        """
         try:
             return await self._commit(engine, names, self._changes)
         except DiskFull:
@@ -104,7 +107,8 @@ class Cancellation:
         except _Contended:
             if len(names) > 1:
                 return sum([await self._commit(engine, [name], plan) for name in names])
-        # A timer that runs without a pause is the one that most needs to be stopped.
+        # Every conditional attempt lost a race, so delete the timer unconditionally.  A timer that
+        # runs continuously is the one an operator most needs to be able to stop.
         (stored,) = await read_timers(engine, self.keys, names)
         if not (changes := plan(stored)):
             return 0
@@ -129,7 +133,7 @@ class FailedTimers(Arguments, frozen=True):
 
 
 class RetryFailed(ChangingTask, frozen=True):
-    """Retries one page of the failed timers."""
+    """Retry one page of a set's failed timers."""
 
     name: str
     chosen: FailedTimers
@@ -152,11 +156,14 @@ class RetryFailed(ChangingTask, frozen=True):
 
 
 class _Contended(Overloaded):
-    """The timers have changed between each read and its transaction."""
+    """Every attempt failed because a timer changed between the read and the transaction."""
 
 
 def writable(engine: Engine, name: str) -> Keys:
-    """Raises Forbidden, also for an action that would find nothing to change."""
+    """Return the set's key layout, or raise Forbidden if the client may not write to the set.
+
+    Checking up front rejects an unauthorized action even if it would have changed nothing.
+    """
     keys = Keys(name)
     engine.require(Permission("write", ((_key(keys.prefix), b""),)))
     return keys
@@ -165,7 +172,10 @@ def writable(engine: Engine, name: str) -> Keys:
 async def _update(
     engine: Engine, keys: Keys, names: Sequence[str], plan: Callable[[StoredTimer], Changes]
 ) -> int:
-    """Commit the changes that ``plan`` returns for each timer; count the changed timers."""
+    """Commit the changes that ``plan`` returns for each timer, retrying on conflicts.
+
+    Return the number of timers that were changed.
+    """
     for _ in range(ATTEMPTS):
         planned = [(it, new) for it in await read_timers(engine, keys, names) if (new := plan(it))]
         if not planned:

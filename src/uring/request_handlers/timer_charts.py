@@ -1,4 +1,4 @@
-"""The charts of the timer sets: the task that reads one, and the loop that adds their steps."""
+"""Activity charts for timer sets: the request that reads one, and the loop that updates them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from uring.request_handlers.timer_counts import GetTimers
 
 TICK_SECONDS = 1.0
 COUNTING_SHARE = 0.02
-"""The share of the time for which backlogs are counted.  Slower counts leave out some steps."""
+"""The fraction of time that may be spent counting backlogs.  If counting takes longer, it is
+skipped for some chart steps."""
 _log = Logger(namespace="uring.timers")
 
 
@@ -31,14 +32,14 @@ class GetTimerChart(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        # The charts are not in the keyspace, so this read checks the permission.
+        # Charts are kept outside the keyspace, so read one of the set's keys to check permission.
         await read(engine, prefix_range(Keys(self.name).prefix, limit=1), stale=is_stale)
         activities = engine.measures.timers
         if engine.is_remote:
             raise NotFound("only uring's own nodes keep charts of timers; a gateway does not")
         activity = activities.sets.get(self.name.encode())
         if activity is None:
-            await GetTimers(self.name).run(engine, is_stale)  # raises for an unknown set
+            await GetTimers(self.name).run(engine, is_stale)  # Raises NotFound for an unknown set.
             if len(activities.sets) >= CHARTED_SETS_MAX:
                 raise NotFound(f"this node keeps charts for only {CHARTED_SETS_MAX} sets")
             activity = TimerActivity()
@@ -48,16 +49,17 @@ class GetTimerChart(ReadingTask, frozen=True):
 
 @define(eq=False)
 class ChartSteps:
-    """Ends a step of all charts at each multiple of ``STEP_SECONDS``, and counts the backlogs.
+    """Advances all charts by one data point (a *step*) at each multiple of ``STEP_SECONDS``.
 
-    Timers become due without any change, so backlogs are counted in this node's own indexes.
+    It also counts each set's backlog of due timers.  A timer becomes due without any write, so the
+    backlog cannot be derived from changes and is counted in this node's copy of the indexes.
     """
 
     _engine: Engine
     _now: Callable[[], float] = time.time
     _is_counting: bool = field(default=False, init=False)
     _rest: float = field(default=0.0, init=False)
-    """The seconds that have to pass before the next count."""
+    """The remaining delay, in seconds, before backlogs may be counted again."""
 
     def __attrs_post_init__(self) -> None:
         self._engine.measures.timers.step_began = self._now()
@@ -80,7 +82,7 @@ class ChartSteps:
         self._is_counting = True
         began = time.monotonic()
         try:
-            with suppress(UringError):  # the next step tries again
+            with suppress(UringError):  # A later step will retry.
                 names = await set_names(self._engine, PREFIX, is_stale=True)
                 names = [name for name in names if len(name.encode()) <= SET_NAME_BYTES_MAX]
                 self._forget_others({name.encode() for name in names})
@@ -91,7 +93,7 @@ class ChartSteps:
             self._rest = (time.monotonic() - began) / COUNTING_SHARE
 
     def _forget_others(self, existing: set[bytes]) -> None:
-        """Keep the chart of a set without keys while it shows something, and there is room."""
+        """Drop the charts of deleted sets once they show no activity, or when space runs out."""
         sets = self._engine.measures.timers.sets
         is_full = len(sets) >= CHARTED_SETS_MAX
         for name in sets.keys() - existing:
@@ -101,7 +103,10 @@ class ChartSteps:
                 sets[name].set_backlog(0)
 
     async def _count_set(self, name: str, before: int) -> None:
-        """``before`` is the start of a period of the keyed index, so two ranges are enough."""
+        """Count the set's timers that were due before ``before`` (in milliseconds).
+
+        ``before`` falls on a period boundary of the keyed index, so one range per index is enough.
+        """
         activity = self._engine.measures.timers.add(name.encode())
         if activity is None:
             return

@@ -1,8 +1,8 @@
-"""The tasks that count the timers of each set, and name those with problems.
+"""Requests that summarize each timer set: counts by state, and examples of timers with problems.
 
-The counts come from the indexes of a set, so that the timers and their data are not read.  The
-node updates its last count of a range from the history (keyspace/paging.py) if the range has the
-same start, so no counted range may start at the current time.
+The counts come from a set's indexes, so the timers and their data are not read.  A node caches a
+range's count and updates it incrementally (``core/keyspace/paging.py``), but only if the range's
+start key stays the same.  Counted ranges must therefore never start at the current time.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.request_handlers.timer_sets import similar_set
 
 EXAMINED_MAX = 10_000
-"""The number of failures and of claims that are read for each set.  Further ones are counted."""
+"""The maximum number of failures, and of claims, to read per set.  The rest are only counted."""
 EXAMPLES_MAX = 5
 UNNAMED_WORKER = "an unknown process"
 
@@ -40,7 +40,7 @@ class GetAllTimers(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         views = []
         for name in await set_names(engine, PREFIX, is_stale):
-            with suppress(NotFound):  # programs may keep other keys there
+            with suppress(NotFound):  # Applications may store unrelated keys under the same prefix.
                 views.append(await _view(engine, name, is_stale))
         return 200, views, None
 
@@ -56,7 +56,10 @@ class GetTimers(ReadingTask, frozen=True):
 
 
 async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
-    """Raises NotFound if the set has no timers, no workers, no history and no pause."""
+    """Return a set's summary.
+
+    Raises NotFound if the set has no timers, workers or history, and is not paused.
+    """
     keys = Keys(name)
     now = int(time.time() * 1000)
     late_before = now - OVERDUE_SECONDS * 1000
@@ -134,7 +137,7 @@ def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
 
 
 def ignoring_pause(workers: RangeResult) -> list[str]:
-    """Return the processes of the workers whose release knows no pause."""
+    """Return the names of the worker processes whose uring release does not support pausing."""
     decoded = (WorkerInfo.decode(item.value) for item in workers.items if item.lease)
     ignoring = (each for each in decoded if not (each and each.obeys_pause))
     return sorted({each.process if each else UNNAMED_WORKER for each in ignoring})
@@ -158,20 +161,28 @@ def _name(item: KeyValue, prefix: str) -> str:
 
 def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
     for item in index.items:
-        with suppress(ValueError):  # somebody has stored something else
+        with suppress(ValueError):  # Skip keys that uring did not write.
             yield keys.parse_due(item.key.decode())
 
 
 def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
-    """Return whether a claim's worker is alive, given the create revisions of the workers' keys."""
-    # After a copy to another cluster, a newer worker can have the same lease ID.
+    """Return whether the worker that made a claim is still alive.
+
+    ``since`` maps each worker's key to its create revision.
+    """
+    # The worker must be older than the claim: after the data is copied to another cluster, a new
+    # worker can get the same lease ID.
     return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
 
 
 def _claims(
     keys: Keys, runs: RangeResult, workers: RangeResult
 ) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
-    """Return the timers that run, the oldest claim first, and the starts of interrupted ones."""
+    """Split the claims into running and interrupted timers.
+
+    Return (claim, name) pairs for the running timers, oldest first, and (start time, name) pairs
+    for the timers whose worker has died.
+    """
     since = {item.key: item.create_revision for item in workers.items}
     running = []
     interrupted = []
@@ -186,7 +197,10 @@ def _claims(
 
 
 def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
-    """Return the details by problem and timer, and the number of keys that are no problem."""
+    """Classify failures as crashing, hanging or failed.
+
+    Return ``{problem: {timer: detail}}``, and the number of failure keys that are harmless.
+    """
     problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
     for item in failed.items:
         failure = Failure.decode(item.value)
@@ -197,13 +211,13 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
             problems["hanging"][name] = failure.error
         elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
             problems["crashing"][name] = f"its process has died {failure.crashes} times in a row"
-        elif failure.error != INTERRUPTED:  # one interruption is normal when a worker is lost
+        elif failure.error != INTERRUPTED:  # One interruption is normal when a worker dies.
             problems["failed"][name] = failure.error
     return problems, len(failed.items) - sum(map(len, problems.values()))
 
 
 def _prospects(failed: RangeResult) -> tuple[int, int]:
-    """Count the timers whose failed run gets another attempt, and those that are given up."""
+    """Return how many failed timers will be retried, and how many have been given up."""
     failures = [each for each in map(Failure.of, failed.items) if each]
     retrying = sum(not (each.failed or each.moved_on) for each in failures)
     return retrying, sum(each.failed for each in failures)
@@ -212,7 +226,10 @@ def _prospects(failed: RangeResult) -> tuple[int, int]:
 async def _blocking(
     engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
 ) -> dict[str, str]:
-    """Return the details of the recurring timers whose runs make their next ones late."""
+    """Find recurring timers that have been running so long that their next run is late.
+
+    Return a description for each timer's name.
+    """
     blocking = {}
     for claim, name in running:
         if not is_late(claim.started, now):
@@ -221,7 +238,7 @@ async def _blocking(
         record = Record.decode(found.items[0].value) if found.items else None
         if record is None or not record.is_recurring:
             continue
-        with suppress(ValueError):  # this machine does not know its zone
+        with suppress(ValueError):  # The timer's time zone may be unknown on this machine.
             if is_late(record.timetable.after(claim.started), now):
                 seconds = (now - claim.started) // 1000
                 blocking[name] = f"it has been running for {seconds} s in {claim.process}"

@@ -1,4 +1,7 @@
-"""Reads timers by name, with their claims and their history, and shows them as JSON."""
+"""Reads timers by name, with their claims and history, and converts them to JSON.
+
+A *claim* is the key with which a worker marks a timer as running.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from uring.request_handlers.timer_sets import require_set
 from uring.utils.batching import batched
 
 NAMES_PER_READ = 40
-"""Each name has three keys, and etcd reads at most 128 together."""
+"""Timers per read request.  Each timer has three keys, and etcd allows 128 reads per request."""
 
 
 class OneTimer(Arguments, frozen=True):
@@ -35,7 +38,7 @@ class OneTimer(Arguments, frozen=True):
 
 @frozen
 class StoredTimer:
-    """The keys of one name, all at the same revision."""
+    """Everything that is stored for one timer name, read at a single revision."""
 
     name: str
     timer: KeyValue | None
@@ -43,7 +46,7 @@ class StoredTimer:
     history: KeyValue | None
     keep: int
     is_running: bool
-    """Whether it has a claim whose worker is alive."""
+    """Whether the timer is claimed by a worker that is still alive."""
 
     def events(self, now: int) -> tuple[Event, ...]:
         history = History.of(self.history) or History()
@@ -97,7 +100,7 @@ class GetTimer(ReadingTask, frozen=True):
 
 
 def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str, Any] | None:
-    """Return a timer without its data and tracebacks; None if nothing is known of it."""
+    """Return a timer as JSON, without data or tracebacks, or None if nothing is stored for it."""
     record = Record.of(stored.timer)
     claim = ClaimInfo.of(stored.claim)
     events = stored.events(now)
@@ -127,13 +130,14 @@ def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str,
 
 
 def final_state(events: Sequence[Event]) -> str:
-    """Return the state of a timer that only the history has."""
+    """Return the final state of a timer that no longer exists, based on its history."""
     outcomes = [each.shown_outcome for each in events[:2]]
     if outcomes[:1] == ["succeeded"] or (
         outcomes[:1] == ["skipped"] and "cancelled" not in outcomes
     ):
         return "succeeded"
-    # A run can fail after the cancellation.  Processes of 0.4 delete timers without an event.
+    # Check the last two events, because a run can fail after the timer was cancelled.  "gone"
+    # covers 0.4 processes, which delete timers without recording an event.
     return "cancelled" if "cancelled" in outcomes else "gone"
 
 
@@ -185,7 +189,10 @@ def _event(event: Event) -> dict[str, Any]:
 
 
 def _details(source: Record | Event | None) -> dict[str, str | None]:
-    """The data stays JSON text, because JavaScript would round its large numbers."""
+    """Return the data and traceback of a timer or a history event.
+
+    The data is left as a JSON string, because JavaScript would round large numbers in it.
+    """
     return {
         "data": None if source is None else bytes(source.data).decode(errors="replace"),
         "traceback": None if source is None else source.traceback,

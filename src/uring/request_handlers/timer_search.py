@@ -1,7 +1,7 @@
-"""Pages of the timers of a set, by name and state.
+"""Paginated search of a set's timers by name and state.
 
-A request examines a limited number of keys.  So a page can have fewer timers than were asked for,
-even none, and still have a cursor.
+Each request scans a limited number of keys.  A page can therefore contain fewer timers than
+requested, or none, and still have a cursor to continue from.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from uring.request_handlers.timer_sets import set_warning
 
 PAGE_TIMERS_MAX = 200
 SCANNED_MAX = 5000
-"""The number of keys that one request reads from an index."""
+"""The maximum number of keys that one request reads from each index."""
 
 NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
 Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
-"""The last examined key without the prefix of its index, in hexadecimal."""
+"""A pagination cursor: the last key scanned, without its index prefix, in hexadecimal."""
 StateFilter: TypeAlias = Literal[
     "all",
     "waiting",
@@ -63,9 +63,9 @@ _STATES = {
     "succeeded": ("succeeded",),
     "cancelled": ("cancelled",),
 }
-"""The states that a filter accepts, unless it accepts everything in its index."""
+"""The timer states that each filter matches.  Filters not listed here do not check the state."""
 _STATUSES = {"paused": "paused", "retrying": "retrying", "given_up": GIVEN_UP}
-"""The filters that accept one status."""
+"""The filters that match on a timer's ``status`` field, and the status that each one matches."""
 
 
 class Search(Arguments, frozen=True):
@@ -102,9 +102,9 @@ async def find_names(
     limits: PublishedLimits | None = None,
     is_stale: bool = False,
 ) -> tuple[list[str], str | None]:
-    """Return the names of the next timers that may match, and the cursor after them.
+    """Return the next page of candidate timer names, and the cursor to continue from.
 
-    A search for late or limited timers needs the ``limits``.
+    ``limits`` is required when searching for late, limited or paused timers.
     """
     scan = _Scan(keys, search, limits, int(time.time() * 1000))
     ranges = {index: each for index in scan.indexes if (each := scan.range(index)).key < each.end}
@@ -116,9 +116,10 @@ async def find_names(
 
 @frozen
 class _Scan:
-    """Finds names in the indexes that suit a search.
+    """Chooses the indexes for a search, and extracts matching timer names from them.
 
-    One cursor serves both indexes by time, because the keys of both begin with a time.
+    The two due-time indexes (for timers with and without a concurrency key) can share one cursor,
+    because the keys in both start with a time.
     """
 
     keys: Keys
@@ -145,7 +146,9 @@ class _Scan:
 
     @property
     def _indexes_behind(self) -> list[str]:
-        """The indexes that can have late timers, or limited ones if the search is for those."""
+        """The due-time indexes that can contain timers in the requested late, limited or paused
+        state.
+        """
         limits = self.limits
         if limits is None or limits.is_paused != (self.search.state == "paused"):
             return []
@@ -157,14 +160,14 @@ class _Scan:
         return [index for index, is_needed in indexes.items() if is_needed]
 
     def _suits(self, concurrency_key: str | None) -> bool:
-        """Return whether a due timer with this key can be in the wanted state."""
+        """Return whether a due timer with this concurrency key can be in the requested state."""
         if self.limits is None or self.search.state not in _BEHIND:
             return True
         return self.limits.hold_back(concurrency_key) == (self.search.state in _HELD_BACK)
 
     @property
     def _before(self) -> int:
-        """The time from which timers are not late, or not limited if the search is for those."""
+        """The cutoff time, in milliseconds: only timers due before it can match the search."""
         return (
             self.now + 1 if self.search.state in _HELD_BACK else self.now - OVERDUE_SECONDS * 1000
         )
@@ -190,7 +193,8 @@ class _Scan:
         return replace(query, limit=SCANNED_MAX if skips_keys else search.limit, keys_only=True)
 
     def select(self, pages: dict[str, RangeResult]) -> tuple[list[str], str | None]:
-        # Beyond the end of one index's page, that index may have names that were not read.
+        # Stop where the first truncated page ends.  Returning later matches from another index
+        # would move the cursor past keys that have not been read yet.
         ends = (_position(index, it.items[-1]) for index, it in pages.items() if it.more)
         end = min(ends, default=None)
         matches = sorted({each for index, it in pages.items() for each in self._matches(index, it)})
@@ -198,20 +202,21 @@ class _Scan:
         if len(matches) > self.search.limit:
             del matches[self.search.limit :]
             end = matches[-1][0]
-        names = dict.fromkeys(name for _, name in matches)  # a due time can be out of date
+        # Remove duplicates: an outdated index entry can list a timer under a second due time.
+        names = dict.fromkeys(name for _, name in matches)
         return list(names), None if end is None else end.hex()
 
     def _matches(self, index: str, page: RangeResult) -> Iterator[tuple[bytes, str]]:
         search = self.search
         for item in page.items:
-            with suppress(ValueError):  # somebody has stored something else
+            with suppress(ValueError):  # Skip keys that uring did not write.
                 if (name := self._name(index, item.key.decode())) is None:
                     continue
                 if name.startswith(search.prefix) and search.contains in name and self._ended(item):
                     yield _position(index, item), name
 
     def _name(self, index: str, key: str) -> str | None:
-        """Return the timer's name, or None if the key shows that it is in another state."""
+        """Return the timer name in an index key, or None if the key already rules out a match."""
         if index == self.keys.due:
             return self.keys.parse_due(key)[1]
         if index != self.keys.keyed.by_time:
@@ -222,7 +227,10 @@ class _Scan:
         return position.name if self._suits(position.concurrency_key) else None
 
     def _ended(self, history: KeyValue) -> bool:
-        """Return whether a history ends in the wanted way, if the search is for one."""
+        """Return whether the history's final state matches a "succeeded" or "cancelled" filter.
+
+        Always true for other filters.
+        """
         state = self.search.state
         return state not in _FINISHED or state == final_state(
             (History.of(history) or History()).events

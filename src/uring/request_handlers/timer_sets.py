@@ -1,4 +1,4 @@
-"""Tells a misspelt name of a set of timers from a set in which a request finds nothing."""
+"""Distinguishes a misspelled timer set name from an existing set with no matching timers."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from uring.utils.inputs.misspellings import suggestion
 
 
 async def similar_set(engine: Engine, name: str, is_stale: bool = False) -> str:
-    """Return the end of a message that suggests another set, if one has a similar name."""
+    """Return a "did you mean" suffix for an error message, or "" if no set has a similar name."""
     try:
         names = await set_names(engine, PREFIX, is_stale)
-    except Forbidden:  # the token is only for some sets
+    except Forbidden:  # The token is restricted to certain sets.
         return ""
     return suggestion(name, set(names) - {name})
 
 
 async def unknown_set(engine: Engine, name: str, is_stale: bool = False) -> str | None:
-    """Return a message if nothing is stored for the set."""
+    """Return an error message if nothing is stored for the set, otherwise None."""
     if "/" not in name:
         anything = prefix_range(Keys(name).prefix, limit=1, keys_only=True)
         try:
             (found,) = await read(engine, anything, stale=is_stale)
-        except Forbidden:  # the token is only for a part of the set
+        except Forbidden:  # The token is restricted to part of the set.
             return None
         if found.items:
             return None
@@ -33,12 +33,15 @@ async def unknown_set(engine: Engine, name: str, is_stale: bool = False) -> str 
 
 
 async def require_set(engine: Engine, name: str, is_stale: bool = False) -> None:
-    """Raises NotFound."""
+    """Raise NotFound if nothing is stored for the set."""
     if message := await unknown_set(engine, name, is_stale):
         raise NotFound(message)
 
 
 async def set_warning(engine: Engine, name: str, is_stale: bool = False) -> dict[str, str]:
-    """Return further fields for an empty answer, which programs expect for an unknown set too."""
+    """Return a ``warning`` field to add to an empty reply if the set is unknown.
+
+    This is not an error, because existing programs expect an empty result for an unknown set.
+    """
     message = await unknown_set(engine, name, is_stale)
     return {"warning": message} if message else {}

@@ -1,4 +1,4 @@
-"""The actions of operators on a whole set of timers: pause it, resume it, and cancel many."""
+"""Operator actions on a whole timer set: pause, resume and bulk cancellation."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class ResumeTimers(ChangingTask, frozen=True):
 
 class ChosenTimers(Arguments, frozen=True):
     prefix: NamePart
-    """Has no default, so that an empty body cannot cancel everything."""
+    """The name prefix to match.  It is required, so that an empty body cannot cancel everything."""
     concurrency_key: (
         Annotated[str, Meta(min_length=1, max_length=CONCURRENCY_KEY_BYTES_MAX)] | None
     ) = None
@@ -63,7 +63,7 @@ class ChosenTimers(Arguments, frozen=True):
 
 
 class CancelTimers(ChangingTask, frozen=True):
-    """Cancels or counts one page of timers."""
+    """Cancel one page of matching timers, or only count them in a dry run."""
 
     name: str
     chosen: ChosenTimers
@@ -71,7 +71,8 @@ class CancelTimers(ChangingTask, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
-        if not self.chosen.cursor:  # an earlier page may have left nothing of the set
+        # Check on the first page only, because cancelling that page may empty the set.
+        if not self.chosen.cursor:
             await require_set(engine, self.name)
         cancellation = Cancellation(keys, self.caller, self.chosen.concurrency_key)
         page = await self._read_page(engine, keys)
@@ -93,7 +94,9 @@ class CancelTimers(ChangingTask, frozen=True):
         if chosen.concurrency_key is None:
             limit = SCANNED_MAX if chosen.dry_run else PAGE_TIMERS_MAX
             query = replace(query, limit=limit, keys_only=True)
-        else:  # the indexes by key lack the timers that are running or given up
+        # Read the timers themselves, because the concurrency key indexes omit timers that are
+        # running or have been given up.
+        else:
             query = replace(query, limit=SCANNED_MAX, size=PAGE_BYTES)
         (page,) = await read(engine, query)
         found: RangeResult = page
@@ -102,11 +105,11 @@ class CancelTimers(ChangingTask, frozen=True):
     def _select(
         self, cancellation: Cancellation, page: RangeResult
     ) -> tuple[list[str], str | None]:
-        """Return the names that match, and the cursor after them."""
+        """Return the matching timer names in ``page``, and the cursor to continue from."""
         prefix = cancellation.keys.timer.encode()
         names = []
         for item in filter(cancellation.applies_to, page.items):
-            with suppress(UnicodeError):  # somebody has stored something else
+            with suppress(UnicodeError):  # Skip keys that uring did not write.
                 names.append(item.key.removeprefix(prefix).decode())
         if len(names) > PAGE_TIMERS_MAX and not self.chosen.dry_run:
             del names[PAGE_TIMERS_MAX:]

@@ -15,23 +15,23 @@ from uring.request_handlers.authorization import WHO, Guard
 from uring.request_handlers.client_limits import Limits
 
 ADDRESSES_MAX = 4096
-"""The number of addresses whose failures are counted; the oldest is removed first."""
+"""The maximum number of addresses to track.  The least recent one is evicted first."""
 
 _log = Logger(namespace="uring.tokens")
 
 
 @define(eq=False)
 class Failures:
-    """Counts wrong tokens by address.
+    """Counts failed authentication attempts per client address.
 
-    The limit does not lock out valid tokens from the same address.  Secrets are too long to be
-    guessed; the limit only reduces the load and the log.
+    Exceeding the limit does not lock out valid tokens from the same address.  Secrets are too long
+    to guess, so the limit exists only to reduce load and log noise.
     """
 
     limits: Limits
     clock: Any
     _counts: dict[str, tuple[int, float]] = field(factory=dict, init=False)
-    """The number of failures, and the time of the first one."""
+    """For each address, the number of failures in the current period and the time of the first."""
 
     def add(self, address: str) -> Unauthorized | TooManyFailures:
         now = self.clock.seconds()
@@ -60,7 +60,8 @@ class TokenGuards:
     limits: Limits
     clock: Any
     anonymous: Guard = field(init=False)
-    """For clients without a token.  Allows everything until the first token is created."""
+    """The guard for clients without a token.  It allows everything until the first token is
+    created."""
     _failures: Failures = field(init=False)
     _by_token: dict[Token, Guard] = field(factory=dict, init=False)
 
@@ -84,9 +85,9 @@ class TokenGuards:
         return self.authenticate(text.strip(), address)
 
     def authenticate(self, text: str, address: str) -> Guard:
-        """Return the guard for a token.  Raises Unauthorized, TooManyFailures, Unavailable.
+        """Return the guard for a token.  Raises Unauthorized, TooManyFailures or Unavailable.
 
-        As long as no token exists, any text is accepted.
+        Any text is accepted while the cluster has no tokens.
         """
         access = self.engine.access
         token = access.find(text)
@@ -108,10 +109,11 @@ class TokenGuards:
         return guard
 
     def _tokens_changed(self) -> None:
-        """Close the watches and backups of removed tokens.
+        """Close the watches and backups of clients that are no longer authorized.
 
-        This happens before they get any change that was applied together with the removal.  The
-        last messages to the clients are written later, where an error cannot harm the node.
+        This runs before those clients receive any change that was applied together with the token's
+        removal.  Their final messages are sent in a later reactor iteration, where an exception
+        cannot harm the node.
         """
         for guard in (self.anonymous, *self._by_token.values()):
             why = guard.check_token()

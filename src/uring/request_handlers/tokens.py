@@ -1,4 +1,4 @@
-"""The tasks of tokens."""
+"""Requests that create, list and remove access tokens."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from uring.request_handlers.arguments import ChangingTask, Outcome, Prefix, Read
 
 
 class AddToken(Task, frozen=True):
-    """Create a token.  Only this outcome contains its secret; a certificate needs none."""
+    """Create a token.  Only this reply reveals the secret; certificate tokens have none."""
 
     role: tokens.Role
     name: str = ""
@@ -20,7 +20,7 @@ class AddToken(Task, frozen=True):
     certificate: bool = False
 
     async def run(self, engine: Engine, shown: str | None = None) -> Outcome:
-        """``shown`` is the name in the certificate of the client that asks."""
+        """``shown`` is the name in the requesting client's certificate, if it presented one."""
         token_id, secret = tokens.new_id_and_secret()
         token = tokens.Token(
             token_id,

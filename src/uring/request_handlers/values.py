@@ -1,4 +1,4 @@
-"""Keys and values of clients as JSON: text, or base64 if they are not UTF-8."""
+"""Represents clients' keys and values in JSON: as text, or as base64 if they are not UTF-8."""
 
 from __future__ import annotations
 
@@ -11,19 +11,21 @@ from uring.core.keyspace.records import CLIENT, LEASED, KeyValue, unpack
 from uring.errors import BadRequest
 
 dumps = msgspec.json.Encoder().encode
-"""Returns a value as JSON.  Keys and values of clients go through :func:`text_or_base64` first."""
+"""Encodes a value as JSON.  Pass clients' keys and values through :func:`text_or_base64` first."""
 
 
 def text_or_base64(value: bytes) -> str | dict[str, bytes]:
-    """Return ``value`` as text if it is UTF-8."""
+    """Return ``value`` as a string if it is valid UTF-8, otherwise as ``{"base64": ...}``."""
     try:
         return value.decode()
     except UnicodeDecodeError:
-        return {"base64": value}  # dumps() encodes it, without a copy
+        return {"base64": value}  # dumps() base64-encodes bytes, which saves a copy.
 
 
 def key_name(key: str | bytes) -> bytes:
-    """Return the name of a client's key.  Raises BadRequest if it is too long."""
+    """Return the internal name for a client's key.  Raises BadRequest if it is empty or
+    too long.
+    """
     name = CLIENT + (key.encode() if isinstance(key, str) else key)
     if not 1 < len(name) <= KEY_BYTES_MAX + 1:
         raise BadRequest(f"a key must have 1 to {KEY_BYTES_MAX} bytes")
@@ -31,7 +33,7 @@ def key_name(key: str | bytes) -> bytes:
 
 
 def key_to_json(item: KeyValue | None) -> dict[str, Any] | None:
-    """Return a key with its value, revisions and lease."""
+    """Return a key as a JSON object, with its value, revisions and lease."""
     if item is None:
         return None
     created, revision, version, value = unpack(item.record)

@@ -1,4 +1,4 @@
-"""Events and snapshots of watches as JSON."""
+"""Converts watch events and snapshots to JSON."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ from uring.request_handlers.kv import found, previous_value
 from uring.request_handlers.values import dumps, key_to_json, text_or_base64
 
 CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "uring": b""}
-"""The beginning of the names of the keys that each channel is about.  The events of the channel
-"uring" happen to one node only."""
+"""The internal key prefix that each channel watches.  The "uring" channel has none, because its
+events are local to one node."""
 VNODES_MAX = 16_384
-"""Vnodes in one piece of a snapshot of the ring."""
+"""The maximum number of vnodes in one chunk of a ring snapshot."""
 
 
 def event_texts(channel: str, notification: Notification) -> Sequence[bytes]:
-    """Return the JSON of each event, which is encoded once for all clients."""
+    """Return each event as JSON.  The result is cached, so all clients share one encoding."""
     if not notification.texts:
         notification.texts = list(map(dumps, _events(channel, notification)))
     return notification.texts
@@ -44,9 +44,10 @@ def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
 
 
 def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
-    """Return the last notification of each revision.
+    """Return the notification that completes each revision in ``batch``.
 
-    A client that resumes after a revision must have all of its events.
+    A client may resume after a revision only once it has received all of that revision's events.
+    The result is empty if the batch's revision continues in the next batch.
     """
     if batch[-1].has_more:
         return {}
@@ -56,7 +57,10 @@ def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
 def message_tails(
     channel: str, prefix: str | None, batch: Sequence[Notification]
 ) -> Sequence[bytes]:
-    """Return a WebSocket's messages about ``batch``, from the first field after the rid on."""
+    """Return the WebSocket messages for ``batch``, without their opening ``{"Msg":{"rid":N,``.
+
+    Only the opening differs between clients, so these tails are cached and shared.
+    """
     key = (channel, prefix, len(batch))
     encoded = batch[0].encoded
     tails: list[bytes] | None = encoded.get(key)
@@ -74,7 +78,7 @@ def message_tails(
 
 
 def event_messages(channel: str, batch: Sequence[Notification]) -> Iterator[dict[str, Any]]:
-    """Yield the same fields as :func:`message_tails`, not encoded."""
+    """Yield the same fields as :func:`message_tails`, but as dictionaries instead of JSON."""
     for notification, is_last in _with_ends(batch):
         events = _events(channel, notification)
         for event in events:
@@ -82,7 +86,7 @@ def event_messages(channel: str, batch: Sequence[Notification]) -> Iterator[dict
 
 
 def _with_ends(batch: Sequence[Notification]) -> Iterator[tuple[Notification, bool]]:
-    """Yield each notification, and whether it ends its revision."""
+    """Yield each notification together with whether it is the last one of its revision."""
     last = last_of_revisions(batch)
     return ((each, not each.is_kept or last.get(each.revision) is each) for each in batch)
 
@@ -114,7 +118,7 @@ def _key_event(event: Event) -> dict[str, Any]:
 
 
 def read_keys(prefix: bytes, view: Readable) -> Pieces:
-    """Yield all keys with ``prefix``."""
+    """Yield a snapshot of all keys with ``prefix``, as (items, is_last) chunks."""
     start = prefix
     more = True
     while more:
@@ -125,7 +129,10 @@ def read_keys(prefix: bytes, view: Readable) -> Pieces:
 
 
 def read_ring(prefix: bytes, view: Readable) -> Pieces:
-    """Yield the size of the ring, and its nodes; a node with many vnodes comes in several items."""
+    """Yield a snapshot of the ring's size and nodes, as (items, is_last) chunks.
+
+    A node with many vnodes is split across several items.
+    """
     ring = load(DEFAULT, 0, keys.read(view, ring_range(DEFAULT), 0).items)
     items: list[Any] = [{"size": ring.definition.size}] if ring.revision else []
     count = 0

@@ -1,6 +1,8 @@
-"""The messages of clients on the WebSocket.
+"""The messages that clients send over the WebSocket.
 
-Each is an object with one field, the name of the command: ``{"Get": {"rid": 1, "key": "a"}}``.
+Each message is an object whose only field is the command's name, as in ``{"Get": {"rid": 1, "key":
+"a"}}``.  The ``rid`` is a request ID, which the reply repeats.  A *protocol* is a group of
+commands; a client chooses one with Select.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ class Auth(Arguments, frozen=True):
 
 
 class WatchArguments(Arguments, frozen=True):
-    """The changes that a client wants to get; also the parameters of GET /watch."""
+    """Which changes a client wants to watch.  These are also the parameters of GET /watch."""
 
     channel: Channel
     prefix: Prefix | None = None
@@ -71,23 +73,26 @@ class Unsubscribe(Arguments, frozen=True):
 
 
 class Watch(WatchArguments, frozen=True, kw_only=True):
-    """A subscription that is known by its rid, which all of its messages have."""
+    """Start a subscription whose messages all carry this rid."""
 
     rid: int
 
 
 class Cancel(Arguments, frozen=True):
-    """End the messages of a Watch or a Lock."""
+    """Stop the messages of a Watch or a Lock."""
 
     rid: int
 
 
 Commands: TypeAlias = dict[str, type[Any]]
-"""The type of the arguments of each command."""
+"""Maps each command's name to the struct type that decodes its arguments."""
 
 
 def _with_rid(shapes: Iterable[type[Arguments]]) -> Commands:
-    """Add the fields that the bodies of REST do not have."""
+    """Derive WebSocket commands from request types by adding ``rid``.
+
+    Tasks that write also get ``idempotency_key`` and ``stamp``, which REST sends as headers.
+    """
     found: Commands = {}
     for shape in shapes:
         name = shape.__name__
@@ -105,7 +110,7 @@ CONTROL: Commands = {
     **_with_rid((Select, Auth, members.Status, Version, idempotent_tasks.Stamp)),
     **{shape.__name__: shape for shape in (As, Subscribe, Unsubscribe, Watch, Cancel)},
 }
-"""The commands of every protocol."""
+"""The commands that are available in every protocol, and before one is selected."""
 _NOT_IN_AS = ("As", "Select", "Auth")
 _MEMBERS = _with_rid(members.COMMANDS)
 PROTOCOLS: dict[Protocol, Commands] = {
@@ -118,7 +123,10 @@ PROTOCOLS: dict[Protocol, Commands] = {
 
 
 def check_as(arguments: As) -> Commands:
-    """Return the commands of the protocol that ``arguments`` name.  Raises BadRequest."""
+    """Validate an As message, and return the commands of the protocol it names.
+
+    Raises BadRequest if the wrapped command is not allowed inside As.
+    """
     name, _ = _split(arguments.cmd)
     if name in _NOT_IN_AS:
         raise BadRequest(
@@ -128,7 +136,7 @@ def check_as(arguments: As) -> Commands:
 
 
 def decode_message(data: bytes | Raw, commands: Commands) -> Any:
-    """Return the arguments of a command; their type tells the command.  Raises BadRequest."""
+    """Decode a message into the struct type that ``commands`` has for it.  Raises BadRequest."""
     name, arguments = _split(data)
     if name not in commands:
         if commands is CONTROL:
@@ -145,7 +153,7 @@ def decode_message(data: bytes | Raw, commands: Commands) -> Any:
 
 
 def _split(data: bytes | Raw) -> tuple[str, Raw]:
-    """Return the name of a command and its arguments, not decoded yet.  Raises BadRequest."""
+    """Split a message into its command name and undecoded arguments.  Raises BadRequest."""
     fields = decode(data, _FIELDS)
     if len(fields) != 1:
         raise BadRequest(
@@ -155,14 +163,14 @@ def _split(data: bytes | Raw) -> tuple[str, Raw]:
 
 
 class _Labelled(Struct):
-    """The fields of a wrong message that its reply needs."""
+    """The fields needed to find the rid of an otherwise invalid message."""
 
     rid: int | None = None
     cmd: Raw = Raw()
 
 
 def find_rid(data: bytes | Raw, is_nested: bool = False) -> int | None:
-    """Return the rid of a message that is refused, None if it has no valid one."""
+    """Return a rejected message's rid for the error reply, or None if it has no valid rid."""
     try:
         (fields,) = msgspec.json.decode(data, type=dict[str, _Labelled]).values()
     except (msgspec.DecodeError, ValueError, RecursionError):

@@ -1,8 +1,8 @@
-"""A fast decoder and encoder for the most common commands: Put and Get of text, without conditions.
+"""A fast path for the most common commands: unconditional Put and Get of text values.
 
-All other messages, including invalid ones, are left to
-:mod:`uring.request_handlers.websocket_messages`.  The requests and the replies are the same as
-those of :mod:`uring.request_handlers.kv`.
+All other messages, including invalid ones, fall back to
+:mod:`uring.request_handlers.websocket_messages`.  The fast path must produce the same engine
+requests and replies as :mod:`uring.request_handlers.kv`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from uring.request_handlers.websocket_messages import PROTOCOLS
 RECORD_BYTES_MAX = 16 << 10
 
 _ShortKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX // 4)]
-"""A key that is valid even if each of its characters has four bytes."""
+"""A key short enough to need no size check, even if every character takes four bytes in UTF-8."""
 
 
 class _Strict(Struct, forbid_unknown_fields=True, gc=False):
@@ -45,7 +45,9 @@ class _Put(_Get):
 
 
 class _Reply(Struct, gc=False):
-    """The arguments of a put that its reply needs; the value is not kept while the put waits."""
+    """The fields needed to reply to a put.  The value is omitted so that it is not kept
+    in memory.
+    """
 
     rid: int
     has_revision: bool
@@ -64,9 +66,9 @@ _decode_put = msgspec.json.Decoder(_PutMessage).decode
 
 
 def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
-    """Return whether the messages are reads, their arguments, and their requests to the engine.
+    """Decode messages into (is_read, arguments, engine requests).
 
-    Return None unless all messages are plain puts, or all are plain gets.
+    Return None unless the messages are all plain puts or all plain gets.
     """
     start = texts[0][:6]
     arguments: list[Any] = []
@@ -98,9 +100,10 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
 
 
 def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | None:
-    """Return the replies with the engine's ``results`` for the requests of :func:`decode`.
+    """Encode the replies to requests from :func:`decode`, given the engine's ``results``.
 
-    Return None if a value is large, or forgotten; see :func:`in_full`.
+    Return None if a value is large or a result is Forgotten.  The caller must then fall back to the
+    general code, using :func:`in_full`.
     """
     replies = []
     for place, given in enumerate(arguments):
@@ -129,7 +132,7 @@ def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | No
 
 
 def in_full(arguments: _Get | _Reply) -> Any:
-    """Return arguments with which the code for all commands builds the same reply."""
+    """Convert fast-path arguments to the regular type, so the general code can build the reply."""
     commands = PROTOCOLS["KV"]
     if isinstance(arguments, _Get):
         return commands["Get"](rid=arguments.rid, key=arguments.key)

@@ -1,7 +1,7 @@
-"""A copy of the queue of a lock, which a watch keeps up to date.
+"""An in-memory copy of a lock's queue, kept up to date by a watch.
 
-The clients that use a lock with the same permissions share one copy.  So a client that joins the
-queue needs no read, and a release wakes only the next client.
+Clients that use the same lock with the same permissions share one copy.  Joining the queue
+therefore needs no read, and a release wakes only the next waiter.
 """
 
 from __future__ import annotations
@@ -26,40 +26,44 @@ from uring.errors import UringError
 from uring.request_handlers import replies
 
 FIRST_PAGE_KEYS = 100
-"""A node reads this many keys without a thread."""
+"""The size of the first page, small enough for a node to read without using a thread."""
 PAGE_KEYS = 1000
 UNUSED_SECONDS = 1.0
-"""The time for which a copy is kept after its last client has left."""
+"""How long a queue stays cached after its last client has left."""
 
 _log = Logger(namespace="uring.websocket")
 
 
 class Listener(Protocol):
-    """The client of one key in the queue."""
+    """A client that is notified about its key in the queue."""
 
     def changed(self, revision: int) -> None:
-        """Its key, or the front of the queue, may have changed at ``revision``."""
+        """Called when the client's key or the front of the queue may have changed at
+        ``revision``.
+        """
 
     def ended(self, error: UringError) -> None:
-        """The queue cannot be followed any longer."""
+        """Called when the cached queue can no longer be kept up to date."""
 
 
 def first_page(engine: Engine, folder: bytes) -> Range:
-    """Return the query for the first keys in ``folder`` that can belong to the queue."""
-    # The leases are needed, and etcd 3.7 leaves them out together with the values.
+    """Return the query for the first page of the queue whose keys start with ``folder``."""
+    # Fetch full keys from etcd: the lease IDs are needed, and etcd 3.7 omits them with keys_only.
     return Range(*key_range(folder[:-1]), FIRST_PAGE_KEYS, keys_only=not engine.is_remote)
 
 
 def follow(
     engine: Engine, folder: bytes, key: bytes, listener: Listener, page: RangeResult | None
 ) -> FollowedQueue:
-    """Return a copy of the queue in ``folder``, with ``listener`` as the client of ``key``.
+    """Return the cached queue for ``folder``, with ``listener`` registered for ``key``.
 
-    ``page`` is the answer to :func:`first_page`, if the caller has it.  The caller must then call
-    :meth:`FollowedQueue.start`, and :meth:`FollowedQueue.remove` at the end.
+    ``page`` is the result of the :func:`first_page` query, if the caller already has it.  The
+    caller must then call :meth:`FollowedQueue.start`, and :meth:`FollowedQueue.remove` when it is
+    done.
     """
     if page is not None and [item.name for item in page.items] == [key]:
-        # A watch on etcd is expensive, and that on a holder's key begins only if it is held long.
+        # The lock is uncontended, so watch only this client's key.  Watches on etcd are expensive,
+        # and a watch on a holder's key is started only if the lock is held for long.
         queue = FollowedQueue(engine, folder, key, page)
     elif folder in engine.followed_queues:
         queue = engine.followed_queues[folder]
@@ -74,21 +78,21 @@ class FollowedQueue(Sink):
     _engine: Engine
     _folder: bytes
     _watched: bytes
-    """The folder, or the only key of a copy that is not shared."""
+    """The prefix to watch: the whole folder, or a single key if this copy is not shared."""
     _page: RangeResult | None
     revision: int = field(default=0, init=False)
-    """The copy has all changes up to this revision, and perhaps some later ones."""
+    """The copy includes all changes up to this revision, and possibly some later ones."""
     tokens: dict[bytes, int] = field(factory=dict, init=False)
-    """The create revision of each key."""
+    """Each key's fencing token, which is its create revision."""
     _order: list[tuple[int, bytes]] = field(factory=list, init=False)
-    """The same, ascending."""
+    """The (token, key) pairs in queue order, oldest first."""
     _listeners: dict[bytes, dict[Listener, None]] = field(factory=dict, init=False)
     _subscription: Subscription | None = field(default=None, init=False)
     _is_started: bool = field(default=False, init=False)
     _is_closed: bool = field(default=False, init=False)
 
     def ahead(self, token: int) -> int:
-        """Return the number of keys that are older than ``token``."""
+        """Return the number of keys that are ahead of ``token`` in the queue."""
         return bisect_left(self._order, (token, b""))
 
     def add(self, key: bytes, listener: Listener) -> None:
@@ -103,7 +107,7 @@ class FollowedQueue(Sink):
             self._close()
 
     def start(self) -> None:
-        """Read the queue, and then watch it, unless that has begun."""
+        """Read the queue and start watching it.  Later calls do nothing."""
         if not self._is_started:
             self._is_started = True
             Deferred.fromCoroutine(self._follow())
@@ -120,11 +124,13 @@ class FollowedQueue(Sink):
         except UringError as error:
             self.ended(error, None)
         except Exception:
-            _log.failure("the queue of a lock cannot be followed")
+            _log.failure("unexpected error while watching the queue of a lock")
             self.ended(replies.INTERNAL, None)
 
     async def _read(self) -> None:
-        """Read any state of the queue.  Its clients wait until the copy has their keys."""
+        """Load the queue.  A stale read is enough, because each client waits for its key
+        to appear.
+        """
         page = self._page
         self._page = None
         query = first_page(self._engine, self._folder)
@@ -141,19 +147,19 @@ class FollowedQueue(Sink):
         self.revision = revision
 
     def _put(self, item: KeyValue) -> None:
-        """Add a key if it belongs to the lock."""
+        """Add a key to the copy, unless it is an unrelated key in the same folder."""
         if is_in_queue(self._folder[:-1], item.name, item.lease):
             self.tokens[item.name] = token = item.create_revision
             insort(self._order, (token, item.name))
 
     def _tell(self, revisions: dict[bytes, int]) -> None:
-        """Tell the clients of some keys at which revision something has changed for them."""
+        """Notify the listeners of each key in ``revisions``, passing the revision of the change."""
         for name, revision in revisions.items():
             for listener in list(self._listeners.get(name, ())):
                 listener.changed(revision)
 
     def _front(self) -> Iterable[bytes]:
-        """Return the oldest key, and those that the same transaction has created."""
+        """Return the keys at the front of the queue; several if one transaction created them."""
         end = self.ahead(self._order[0][0] + 1) if self._order else 0
         return [name for _, name in self._order[:end]]
 
@@ -169,17 +175,19 @@ class FollowedQueue(Sink):
 
     @property
     def full(self) -> bool:
-        """Always false, because each client gets at most three short messages."""
+        """Never apply backpressure, because each client gets at most three short messages."""
         return False
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
         changed = self._apply(batch)
         if self._listeners:
             self._tell(dict.fromkeys(self._front(), self.revision) | changed)
-        return bool(self._listeners)  # other keys in the folder must not keep an unused copy
+        # Without listeners, report no activity, so that the watch still calls progress() and closes
+        # this copy even while other keys in the folder keep changing.
+        return bool(self._listeners)
 
     def _apply(self, batch: Sequence[Notification]) -> dict[bytes, int]:
-        """Update the copy, and return the last revision of each key that has changed."""
+        """Apply the events to the copy, and return the latest revision of each changed key."""
         changed: dict[bytes, int] = {}
         for notification in batch:
             for event in notification.events:

@@ -1,7 +1,8 @@
-"""The command Lock: the node joins the queue of a lock for a client, and waits on its behalf.
+"""Implements the Lock message: the node joins a lock's queue and waits on the client's behalf.
 
-The keys are those that clients create by hand (docs/reference/rest-recipes.md), so both kinds
-exclude each other.  The node keeps nothing that matters: a client can resume at any node.
+It uses the same keys as clients that implement locking themselves (docs/reference/rest-recipes.md),
+so the two kinds of client exclude each other.  All essential state is in those keys, so a client
+can resume on any node.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _log = Logger(namespace="uring.websocket")
 
 @define(eq=False)
 class Contender:
-    """One client that waits for a lock, or holds it."""
+    """One client that is waiting for a lock or holding it."""
 
     _engine: Engine
     _order: CommandOrder
@@ -48,9 +49,9 @@ class Contender:
     _encode: replies.Encode
     _send: Callable[[bytes], None]
     _send_now: Callable[[bytes], None]
-    """Sends a message that the client waits for."""
+    """Sends a message immediately, without buffering, because the client is waiting for it."""
     _on_reply: Callable[[], None]
-    """Is called once: when the command has its reply, or will get none."""
+    """Called exactly once, when the Lock command is answered or is known to get no reply."""
     _on_end: Callable[[], None]
     _key: bytes = field(init=False)
     _folder: bytes = field(init=False)
@@ -61,7 +62,7 @@ class Contender:
     _is_closed: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
-        """Raises BadRequest."""
+        """Validate the arguments.  Raises BadRequest."""
         given = self._arguments
         if given.token and (given.ttl is not None or given.value):
             raise BadRequest("Lock with a token creates nothing; omit ttl and value")
@@ -72,7 +73,7 @@ class Contender:
         Deferred.fromCoroutine(self._join())
 
     def close(self) -> None:
-        """Send no more messages.  The key remains."""
+        """Stop sending messages.  The client's key stays in the lock's queue."""
         self._is_closed = True
         queue, self._queue = self._queue, None
         if queue is not None:
@@ -80,7 +81,7 @@ class Contender:
             self._replied()
 
     def resume(self) -> None:
-        """Do nothing, because nothing is held back for a slow client."""
+        """Do nothing: unlike a watch, a lock never holds messages back for a slow client."""
 
     # -- joining the queue -----------------------------------------------------------------------
 
@@ -94,7 +95,7 @@ class Contender:
         except UringError as error:
             self.ended(error)
         except Exception:
-            _log.failure("a lock failed")
+            _log.failure("unexpected error while joining the queue of a lock")
             self.ended(replies.INTERNAL)
         else:
             if self._token and not self._is_closed:
@@ -105,24 +106,28 @@ class Contender:
                 self._end(replies.reply(self._arguments.rid, 404, None, self._encode))
 
     async def _find_key(self) -> int:
-        """Return the token of the command if the key still has it, otherwise 0."""
+        """Return the client's fencing token if its key still exists with that token,
+        otherwise 0.
+        """
         token = self._arguments.token
         (found,) = await read(self._engine, Range(self._key, keys_only=True))
         return token if found.items and found.items[0].create_revision == token else 0
 
     async def _create_key(self) -> tuple[int, RangeResult | None]:
-        """Create the lease and the key in one log entry, unless an earlier attempt has.
+        """Create the lease and the key in one log entry, unless an earlier attempt already did.
 
-        Return the token, which is 0 if the lease has ended, and the first page of the queue if it
-        was read, too.
+        Return the fencing token (0 if the lease has expired or was revoked), and the queue's first
+        page if the same transaction read it.
         """
         given = self._arguments
         key = self._key
         page = first_page(self._engine, self._folder)
-        # Without this permission, the lease or the key would be left behind.
+        # Check access to the whole queue first.  Failing later would leak the lease or the key.
         self._engine.require(Permission("write", ((page.key, page.end),)))
         put = Put(key, value_bytes(given.value), given.lease)
-        # In the log of the nodes, all of them would read the queue.  On etcd, this saves a request.
+        # On etcd, reading the queue in the same transaction saves a round trip.  On uring's own
+        # nodes it would only add work, because every node would run the read when applying the
+        # entry.
         reads = (page,) if self._engine.is_remote else ()
         txn = Txn((Compare(key, "create", "=", 0),), (put, *reads), (Range(key),))
         commands: list[Command] = [txn]

@@ -1,7 +1,7 @@
-"""Reads that are answered only as fast as the client takes the replies.
+"""Applies backpressure to reads, so that they are answered only as fast as the client receives.
 
-A result that arrives while earlier replies still wait is dropped, and read again later, so that a
-slow client needs little memory.
+If a result arrives while the client's send buffer is full, it is discarded and the read is run
+again later.  This limits the memory that a slow client can tie up.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from attrs import define, field
 from uring.core.engine.callbacks import Done
 
 Ask: TypeAlias = Callable[[Done], None]
-"""Passes some reads to the engine."""
+"""Submits a group of reads to the engine, and passes the results to the given callback."""
 
 
 @define(eq=False)
@@ -24,16 +24,16 @@ class PacedReads:
     _full: Callable[[], bool]
     _postponed: deque[tuple[Ask, Done]] = field(factory=deque, init=False)
     _is_repeating: bool = field(default=False, init=False)
-    """Whether the engine has a postponed read."""
+    """Whether a postponed read is currently in flight."""
     _is_resuming: bool = field(default=False, init=False)
 
     def ask(self, ask: Ask, done: Done) -> None:
-        """Read; ``done`` gets the results at a moment when there is room for the replies."""
+        """Run a read, and call ``done`` with the results once the send buffer has room."""
         ask(partial(self._answered, ask, done))
 
     def resume(self) -> None:
-        """Repeat the postponed reads, one request after the other, while there is room."""
-        if self._is_resuming:  # the engine may answer at once
+        """Rerun the postponed reads one at a time, as long as the send buffer has room."""
+        if self._is_resuming:  # Avoid recursion if the engine answers synchronously.
             return
         self._is_resuming = True
         try:
@@ -55,5 +55,6 @@ class PacedReads:
 
     def _answered_again(self, done: Done, results: Sequence[Any]) -> None:
         self._is_repeating = False
-        done(results)  # even if there is no room again, or this read might never end
+        # Reply even if the buffer is full again.  Otherwise, this read could be postponed forever.
+        done(results)
         self.resume()

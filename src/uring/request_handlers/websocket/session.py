@@ -1,4 +1,4 @@
-"""The conversation with one client of the WebSocket, without the socket: text in, replies out."""
+"""Handles one WebSocket client's messages.  It does no I/O: replies go to callbacks."""
 
 from __future__ import annotations
 
@@ -36,12 +36,13 @@ from uring.request_handlers.websocket_messages import Commands
 
 SendAll: TypeAlias = Callable[[Sequence[bytes]], None]
 Slot: TypeAlias = tuple[replies.BatchReply, int]
-"""The place of a command's reply in the reply to a list."""
+"""Where a batched command's reply goes: the batch's collector, and the position in the batch."""
 
 READS_MAX = 16
-"""Reads that are answered together: their values are in memory at the same time."""
+"""The maximum reads per engine call.  All of their values are in memory at the same time."""
 WRITES_MAX = 64
-"""The same for writes, whose results have the old values.  A transaction is answered alone."""
+"""The maximum writes per engine call, limited because their results contain the previous values.  A
+transaction always gets a call of its own."""
 
 _KV = websocket_messages.PROTOCOLS["KV"]
 _log = Logger(namespace="uring.websocket")
@@ -60,35 +61,38 @@ class Session:
     version: str
     send: Send
     set_busy: Callable[[bool], None]
-    """Is called with True when too many commands wait for replies, and later with False."""
+    """Called with True when too many commands are in flight, and with False once half have
+    finished."""
     send_all: SendAll | None = field(default=None, kw_only=True)
-    """Sends several replies at once."""
+    """Sends several replies together."""
     send_now: SendAll | None = field(default=None, kw_only=True)
-    """Sends replies without waiting for more, because no other command is in flight."""
+    """Sends replies immediately, without buffering.  Used when no other command is in flight."""
     send_large: Callable[[Sequence[replies.LargeReply]], None] | None = field(
         default=None, kw_only=True
     )
-    """Sends replies over several turns of the reactor."""
+    """Sends large replies in chunks, over several reactor iterations."""
     has_large: Callable[[], bool] = field(default=lambda: False, kw_only=True)
-    """Tells whether such replies wait."""
+    """Returns whether any large replies are still waiting to be sent."""
     full: Callable[[], bool] = field(default=lambda: False, kw_only=True)
-    """Tells whether the client reads too slowly; see :meth:`resume`."""
+    """Returns whether the send buffer is full because the client is slow; see :meth:`resume`."""
     hang_up: Callable[[str], None] = field(default=lambda reason: None, kw_only=True)
-    """Closes the connection for a reason."""
+    """Closes the connection with the given reason."""
     authenticate: Callable[[str], Guard] = field(default=_no_tokens, kw_only=True)
-    """Returns the engine for a token.  Raises UringError."""
+    """Returns the Guard (an engine restricted to a token's permissions).  Raises UringError."""
     is_multiplexed: bool = field(default=False, kw_only=True)
-    """Whether the client has chosen the subprotocol: KV is selected, and reads are paced."""
+    """Whether the client negotiated uring's WebSocket subprotocol.  If so, the KV protocol is
+    preselected, and reads are subject to backpressure."""
     order: CommandOrder = field(factory=CommandOrder, kw_only=True)
     encode: replies.Encode = field(default=dumps, kw_only=True)
-    """Makes the messages of keys, leases, locks and watches."""
+    """Serializes the outgoing messages for keys, leases, locks and watches."""
     subscriptions: Subscriptions = field(init=False)
     in_flight: int = field(default=0, init=False)
-    """Commands that wait for their replies."""
+    """The number of commands that have not been answered yet."""
     _commands: Commands = field(default=websocket_messages.CONTROL, init=False)
     """The commands of the selected protocol."""
     _queued: list[tuple[Write | Read, Any, Any]] = field(factory=list, init=False)
-    """Arguments of the same type, their requests and, in a list, their slots."""
+    """Consecutive commands of one type that will be submitted together, as (arguments, engine
+    request, slot).  The slot is None unless the command is part of a batch."""
     _reads: PacedReads = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _closed: bool = field(default=False, init=False)
@@ -119,12 +123,12 @@ class Session:
         self.send(replies.refusal(None, error))
 
     def resume(self) -> None:
-        """Send what was held back, because the client reads again."""
+        """Send what was held back while the client's send buffer was full."""
         self.subscriptions.resume()
         self._reads.resume()
 
     def close(self) -> None:
-        """End the subscriptions; commands that were received are still carried out."""
+        """Close the subscriptions.  Commands that were already received are still executed."""
         self._closed = True
         self.subscriptions.close()
         self._reads.close()
@@ -132,7 +136,9 @@ class Session:
     # -- commands --------------------------------------------------------------------------------
 
     def run_list(self, texts: Sequence[Raw], commands: Commands, batch: replies.BatchReply) -> None:
-        """Run each of some commands by itself; ``batch`` gets their replies."""
+        """Run a batch's commands independently of each other, and collect the replies in
+        ``batch``.
+        """
         self._submit()
         for position, text in enumerate(texts):
             self._run(text, commands, (batch, position))
@@ -148,7 +154,7 @@ class Session:
             self.run_list(texts, self._commands, batch)
 
     def _run(self, text: bytes | Raw, commands: Commands, slot: Slot | None = None) -> None:
-        """Run one command, which has a ``slot`` if it is in a list."""
+        """Decode and run one command.  ``slot`` is given if the command is part of a batch."""
         try:
             self._carry_out(websocket_messages.decode_message(text, commands), slot)
         except Exception as problem:
@@ -160,7 +166,7 @@ class Session:
             return
         rid: Any = getattr(arguments, "rid", None)
         reply = self._send_one if slot is None else partial(slot[0].put, slot[1])
-        self._submit()  # commands are carried out in their order
+        self._submit()  # Submit the queued commands first, to preserve the order.
         if isinstance(arguments, websocket_messages.As):
             self._run(arguments.cmd, websocket_messages.check_as(arguments), slot)
         elif isinstance(arguments, Unlock):
@@ -177,7 +183,7 @@ class Session:
     def _refuse(self, rid: int | None, problem: Exception, slot: Slot | None = None) -> None:
         error = problem if isinstance(problem, UringError) else replies.INTERNAL
         if error is replies.INTERNAL:
-            _log.failure("a message failed")
+            _log.failure("unexpected error while handling a WebSocket message")
         self._submit()
         reply = self.send if slot is None else partial(slot[0].put, slot[1])
         reply(replies.refusal(rid, error, self.encode))
@@ -244,7 +250,7 @@ class Session:
             elif result.check(UringError):
                 reply(replies.refusal(task.rid, result.value))  # type: ignore[arg-type]
             else:
-                _log.failure("a command failed", failure=result)
+                _log.failure("unexpected error in a WebSocket command", failure=result)
                 reply(replies.refusal(task.rid, replies.INTERNAL))
 
         if isinstance(task, ChangingTask):
@@ -259,7 +265,7 @@ class Session:
     # -- requests to the engine ------------------------------------------------------------------
 
     def _run_fast(self, texts: Sequence[bytes]) -> bool:
-        """Run ``texts`` if all are plain puts or all are plain gets; otherwise return False."""
+        """Try the fast path for all plain puts or all plain gets; return whether it applied."""
         found = fast_commands.decode(texts)
         if found is None:
             return False
@@ -279,7 +285,7 @@ class Session:
             self._send_soon(answers)
 
     def _reply(self, results: Sequence[tuple[Any, Any]]) -> None:
-        """Send the replies for some pairs of arguments and result."""
+        """Send a reply for each (arguments, result) pair."""
         if self.send_large and sum(starmap(replies.result_size, results)) > self.limits.turn_bytes:
             self.send_large(list(starmap(replies.large_reply, results)))
         else:
@@ -299,7 +305,7 @@ class Session:
                 self.send(answer)
 
     def _queue(self, arguments: Any, slot: Slot | None) -> None:
-        """Let a request wait for others of its kind, until :meth:`_submit`."""
+        """Queue a request, so that :meth:`_submit` can group it with others of the same type."""
         request = arguments.request()
         is_read = isinstance(arguments, Read)
         is_stale = is_read and arguments.is_stale()
@@ -311,7 +317,7 @@ class Session:
             self._submit(is_stale)
 
     def _submit(self, is_stale: bool = False) -> None:
-        """Pass the queued requests to the engine.  A stale read is always the only one."""
+        """Pass the queued requests to the engine.  A stale read is always submitted alone."""
         if not self._queued:
             return
         queued, self._queued = self._queued, []
@@ -341,7 +347,7 @@ class Session:
         try:
             self.engine.query(requests, done, is_stale)
         except Exception:
-            _log.failure("a request failed")
+            _log.failure("unexpected error while passing a request to the engine")
             done([replies.INTERNAL] * len(requests))
 
     def _started(self, count: int) -> None:
@@ -357,7 +363,7 @@ class Session:
             self.set_busy(False)
 
 
-# -- lists of commands outside of a WebSocket, as POST /kv takes them ------------------------------
+# -- batches for POST /kv --------------------------------------------------------------------------
 
 _COMMANDS = {shape.__name__: shape for shape in kv.COMMANDS}
 
@@ -367,7 +373,7 @@ class _StaleGet(kv.Get, frozen=True):
 
 
 def run_commands(engine: Engine, limits: Limits, is_stale: bool, text: bytes) -> Deferred[bytes]:
-    """Run a JSON array of commands without rids, and return the array of their replies."""
+    """Run a JSON array of commands that have no rids, and return a JSON array of their replies."""
     texts = decode_list(text, limits.batch_commands)
     answers: Deferred[bytes] = Deferred()
     batch = replies.BatchReply(

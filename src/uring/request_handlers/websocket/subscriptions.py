@@ -1,4 +1,4 @@
-"""The subscriptions, watches and locks of one WebSocket, and the messages of the first two."""
+"""Tracks one WebSocket's subscriptions, watches and locks, and sends watch events to the client."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ PROGRESS_SECONDS_MAX = 3600.0
 
 
 def make_watch(arguments: WatchArguments) -> Watch:
-    """Return the watch that a client asks for.  Raises BadRequest."""
+    """Validate a client's watch arguments and build the engine's Watch.  Raises BadRequest."""
     channel = arguments.channel
     start = arguments.start
     seconds = arguments.progress
@@ -55,15 +55,15 @@ def make_watch(arguments: WatchArguments) -> Watch:
 
 @define(eq=False)
 class SocketSink:
-    """Sends the messages of one subscription; without a rid, only events."""
+    """Sends one subscription's messages.  A subscription without a rid gets only events."""
 
     owner: Subscriptions
     forget: Callable[[], None]
-    """Removes the subscription, which has ended."""
+    """Removes the subscription from its owner after it has ended."""
     about: dict[str, Any]
-    """The fields of every message: the channel and, if given, the rid and the prefix."""
+    """The fields included in every message: the channel, plus the rid and prefix if given."""
     head: bytes = b'{"Msg":{'
-    """The beginning of the message with an event."""
+    """The opening bytes of each event message."""
 
     @property
     def full(self) -> bool:
@@ -80,7 +80,7 @@ class SocketSink:
             return bool(events)
         send = self.owner.send
         head = self.head
-        # All clients share the text of an event.
+        # Each event is encoded once and shared by all clients; only the head differs.
         tails = message_tails(self.about["channel"], self.about.get("prefix"), batch)
         for tail in tails:
             send(head + tail)
@@ -111,24 +111,24 @@ class SocketSink:
 
 
 class Stream(Protocol):
-    """A command that sends messages until it is closed."""
+    """A watch or lock, which keeps sending messages until it is closed."""
 
     def resume(self) -> None:
-        """Continue, because the client reads again."""
+        """Resume sending, because the client's send buffer has room again."""
 
     def close(self) -> None: ...
 
 
 @define(eq=False)
 class Subscriptions:
-    """The open subscriptions, by channel and prefix, and the watches and locks, by rid."""
+    """A connection's subscriptions (by channel and prefix) and its watches and locks (by rid)."""
 
     engine: Engine
     limits: Limits
     send: Send
     full: Callable[[], bool]
     hang_up: Callable[[str], None]
-    """Closes the connection for a reason."""
+    """Closes the connection with the given reason."""
     encode: replies.Encode = dumps
     _open: dict[tuple[str, str], Subscription] = field(factory=dict, init=False)
     _streams: dict[int, Stream] = field(factory=dict, init=False)
@@ -144,7 +144,9 @@ class Subscriptions:
         self.add(rid, self.engine.watch(watch, sink))
 
     def check_room(self, rid: int) -> None:
-        """Raise BadRequest if no stream with this rid can be added."""
+        """Raise BadRequest if ``rid`` is in use or the connection has too many watches
+        and locks.
+        """
         if rid in self._streams:
             raise BadRequest(f"a watch or a lock of this connection has the rid {rid}; use another")
         if len(self._streams) >= self.limits.streams:
@@ -154,7 +156,8 @@ class Subscriptions:
             )
 
     def add(self, rid: int, stream: Stream) -> None:
-        if self._is_closed:  # the first message of the stream was too much for a slow client
+        # The stream's first message overflowed a slow client's buffer and closed the connection.
+        if self._is_closed:
             stream.close()
         else:
             self._streams[rid] = stream
@@ -165,7 +168,7 @@ class Subscriptions:
             stream.close()
 
     def subscribe(self, arguments: Subscribe) -> None:
-        """Start a subscription, which replaces one with the same channel and prefix.
+        """Start a subscription, replacing any existing one for the same channel and prefix.
 
         Raises UringError.
         """
@@ -192,16 +195,16 @@ class Subscriptions:
         except Unavailable as error:
             if rid is not None:
                 raise
-            self.hang_up(str(error))  # without a rid, there is no message for this
+            self.hang_up(str(error))  # An error reply needs a rid, so close the connection instead.
             return
         if existing is not None:
             existing.close()
         self._open[name] = subscription
 
     def unsubscribe(self, arguments: Unsubscribe) -> None:
-        """End a subscription, or all of a channel if no prefix is given.
+        """Close one subscription, or all of the channel's subscriptions if no prefix is given.
 
-        Raises NotFound.
+        Raises NotFound if there are none.
         """
         channel = arguments.channel
         prefix = arguments.prefix
@@ -215,11 +218,11 @@ class Subscriptions:
             self.send(dumps({"Unsubscribed": about}))
 
     def _forget(self, sink: SocketSink) -> None:
-        """Remove the subscription of ``sink``, which has ended."""
+        """Remove the subscription that ``sink`` belongs to, after it has ended."""
         self._open = {name: each for name, each in self._open.items() if each.sink is not sink}
 
     def resume(self) -> None:
-        """Continue all subscriptions: the client reads again."""
+        """Resume all subscriptions, because the client's send buffer has room again."""
         for stream in self._all():
             stream.resume()
 

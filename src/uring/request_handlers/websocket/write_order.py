@@ -1,10 +1,12 @@
-"""The order in which the changes of one connection take effect.
+"""Ensures that a connection's writes take effect in the order they were sent.
 
-The engine keeps the order of commands that name the same client.  A task makes several requests,
-so it begins when the earlier changes have their answers, and later ones wait for its end.
+The engine already preserves the order of commands from the same client.  Two cases need more:
 
-Renewals keep no order in the engine, and do not wait for tasks, which can take seconds.  So a
-renewal and a grant or revocation of the same lease wait for each other's answers.
+- A task makes several engine calls.  It starts only after all earlier writes have completed, and
+  later writes wait until it has finished.
+- The engine does not order lease renewals, and they must not wait for tasks, which can take
+  seconds.  A renewal is therefore ordered only against grants and revocations of the same lease:
+  whichever was sent later waits for the other to complete.
 """
 
 from __future__ import annotations
@@ -32,12 +34,12 @@ _log = Logger(namespace="uring.websocket")
 class _Kind(Enum):
     COMMANDS = auto()
     BARRIER = auto()
-    """Commands that begin when all earlier changes have their answers."""
+    """Commands that may start only after all earlier writes have completed."""
     TASK = auto()
 
 
 def _leases_of(commands: Sequence[Command]) -> list[tuple[int, bool]]:
-    """Return the leases that ``commands`` grant, renew or revoke, and whether they renew them."""
+    """Return (lease ID, is_renewal) for each grant, renewal or revocation in ``commands``."""
     return [
         (each.id if isinstance(each, Grant) else each.lease, type(each) is KeepAlive)
         for each in map(unwrapped, commands)
@@ -48,19 +50,19 @@ def _leases_of(commands: Sequence[Command]) -> list[tuple[int, bool]]:
 @define(eq=False)
 class CommandOrder:
     is_strict: bool = True
-    """If false, the engine may reorder the commands that concern different keys."""
+    """If false, the engine may reorder commands that affect different keys."""
     _waiting: deque[tuple[int, _Kind, Callable[[], object]]] = field(factory=deque, init=False)
-    """For each change that has not begun, its number, its kind, and the call that begins it."""
+    """The writes that have not started yet, as (sequence number, kind, function that starts it)."""
     _leases: Counter[tuple[int, bool]] = field(factory=Counter, init=False)
-    """The result of :func:`_leases_of` for all commands without an answer."""
+    """Counts the pending lease commands by (lease ID, is_renewal)."""
     _numbers: Iterator[int] = field(factory=count, init=False)
     _unanswered: dict[int, None] = field(factory=dict, init=False)
-    """The numbers of the changes that the engine has got."""
+    """The sequence numbers of the writes that are in flight in the engine."""
     _in_task: bool = field(default=False, init=False)
     _is_advancing: bool = field(default=False, init=False)
 
     def submit(self, engine: Engine, commands: Sequence[Command], done: Done) -> None:
-        """Pass commands to the engine when it is their turn."""
+        """Pass ``commands`` to the engine as soon as the ordering rules allow."""
         number = next(self._numbers)
         leases = _leases_of(commands)
         is_barrier = False
@@ -76,7 +78,7 @@ class CommandOrder:
             self._submit(engine, commands, done, number, leases)
 
     async def run(self, task: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Return the result of ``task``, which runs while no other change does."""
+        """Run ``task`` after all earlier writes, holding back later ones until it finishes."""
         turn: Deferred[None] = Deferred()
         self._waiting.append((next(self._numbers), _Kind.TASK, partial(turn.callback, None)))
         self._advance()
@@ -110,17 +112,19 @@ class CommandOrder:
         try:
             engine.submit(commands, answer, None, self if self.is_strict else None)
         except Exception:
-            _log.failure("a request failed")
+            _log.failure("unexpected error while passing a request to the engine")
             answer([replies.INTERNAL] * len(commands))
 
     def _advance(self) -> None:
-        if self._is_advancing:  # a change may end at once, and so may thousands after it
+        # Avoid recursion: a write can complete synchronously, and so can thousands after it.
+        if self._is_advancing:
             return
         self._is_advancing = True
         try:
             while self._waiting and not self._in_task:
                 number, kind, begin = self._waiting[0]
-                # Later renewals do not count, because there may always be one.
+                # Wait only for earlier writes.  Later renewals bypass this queue, so waiting for
+                # them too could block forever.
                 if kind is not _Kind.COMMANDS and any(each < number for each in self._unanswered):
                     return
                 self._waiting.popleft()
