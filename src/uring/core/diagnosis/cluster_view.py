@@ -78,8 +78,7 @@ class ProbeResult:
     clock: tuple[float, float] | None = None
     """The offset of the node's wall clock from ours, and the margin of error, in seconds."""
     read_error: str | None = None
-    """The error from a test linearizable read: empty if it succeeded, None if it was not
-    attempted."""
+    """The error from a test linearizable read: empty on success, None if not attempted."""
     writes_ms: tuple[float, ...] = ()
     """The durations of synced test writes to the node's disk, in milliseconds."""
     write_error: str = ""
@@ -191,18 +190,14 @@ class MemberView:
 
     @property
     def answers(self) -> bool:
-        """Whether the member is responsive: to our probe or, if we cannot reach it, to
-        other nodes.
-        """
+        """Whether the member responds to us or, if we cannot reach it, to other nodes."""
         return self.outcome == Outcome.UNAUTHORIZED or (
             self.is_alive and self.outcome != Outcome.SILENT
         )
 
     @property
     def is_gone(self) -> bool:
-        """Whether nothing listens at the member's address.  A slow member still accepts
-        connections.
-        """
+        """Whether nothing listens at the member's address, as opposed to it being slow."""
         return not self.is_alive and self.outcome == Outcome.REFUSED
 
     @property
@@ -323,15 +318,13 @@ class Cluster:
 class ClusterView:
     results: list[ProbeResult]
     by_node: bool = False
-    """True if a node built this view from its own knowledge.  The doctor probes every
-    node instead."""
+    """True if this is one node's own view; False if the doctor has probed every node."""
     earlier: ClusterView | None = None
     """A view taken a moment earlier, for measuring progress."""
     process: Callable[[str], Process | None] = lambda address: None
     """A function that returns the local process listening at an address, if any."""
     clusters: list[Cluster] = field(init=False)
-    """The clusters found, sorted by how many of their addresses the operator supplied,
-    most first."""
+    """The clusters found, starting with the one that has the most operator-supplied addresses."""
 
     def __attrs_post_init__(self) -> None:
         groups: dict[str, list[ProbeResult]] = {}

@@ -29,8 +29,7 @@ from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0
-"""The wall-clock skew above which a finding is reported.  Certificates and logs rely on
-the clock."""
+"""The largest clock skew that is not reported.  Certificates and logs rely on the clock."""
 HERE = "this machine"
 
 _CONNECTION_ERRORS = {

@@ -148,9 +148,7 @@ class RefusedNodes:
         self._add(Kind.WRONG_CLUSTER, f"{first} and {second}", text, [evidence], advice)
 
     def _id_or_trust(self, result: ProbeResult, problem: PeerProblem) -> bool:
-        """Report duplicate node IDs or a lack of trust, and return whether ``problem``
-        was either.
-        """
+        """Report duplicate node IDs or a lack of trust.  Return whether it was either."""
         if problem.code == "id":
             self._add(
                 Kind.ID_TAKEN,

@@ -59,8 +59,7 @@ SURVIVOR_SECONDS.  If the suspect's owners crash within QUICK_SECONDS, that much
 ASIDE_SECONDS, ASIDE_SECONDS_MAX = 30.0, 900.0
 """The initial and maximum backoff before a set-aside partition is retried; it doubles each time."""
 RETRY_SECONDS = 15.0
-"""The extra time, on top of a normal trial, that the retry of a set-aside partition must
-survive."""
+"""How much longer than a normal trial the retry of a set-aside partition must survive."""
 
 
 class Suspect(Struct, frozen=True, omit_defaults=True):

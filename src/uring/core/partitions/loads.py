@@ -27,8 +27,7 @@ IDLE_SHARE = 0.01
 MEASURING_SECONDS = 20.0
 """How long the keeper waits for a worker to report the load of a new partition."""
 NOTICEABLE = 0.1
-"""The total change, as a fraction of the total load, above which the keeper saves the
-loads again."""
+"""The keeper saves the loads again once their changes exceed this fraction of the total."""
 TOO_HEAVY = 1.2
 """A partition is reported as too heavy if its load alone exceeds this multiple of a fair share."""
 SAMPLES, SAMPLE_SECONDS = 60, 15.0

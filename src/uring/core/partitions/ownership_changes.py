@@ -27,11 +27,12 @@ from uring.core.partitions.probation import Crashes
 from uring.utils.batching import batched
 
 CHANGES_MAX = 2000
-"""The maximum number of ownership changes per transaction, so that applying one takes only tens of
-milliseconds."""
+"""The maximum number of ownership changes per transaction.
+
+This limits the time that a node needs to apply the transaction to tens of milliseconds.
+"""
 GROUP_MAX = 100
-"""The maximum operations per nested transaction. etcd allows 128, summed over the nesting
-levels."""
+"""The maximum operations per nested transaction. etcd allows 128 over all levels together."""
 FAILED_CHECK_SECONDS = 60.0
 """How often to check whether a worker on which work failed may receive partitions again."""
 _ENCODE = msgspec.json.encode

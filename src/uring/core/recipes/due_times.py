@@ -44,9 +44,7 @@ class Timetable:
             raise InvalidValue(str(error)) from None
 
     def has_same_times(self, other: Timetable) -> bool:
-        """Return whether both have the same due times.  The time zone is irrelevant for
-        intervals.
-        """
+        """Return whether both have the same due times.  Intervals ignore the time zone."""
         return self == other or (self.every is not None and self.every == other.every)
 
     def as_datetime(self, time: int) -> datetime:

@@ -59,9 +59,7 @@ class KeyedIndex:
         return f"{self.due_of(concurrency_key)}{time:0{TIME_DIGITS}}"
 
     def due_end(self, concurrency_key: str) -> str:
-        """Return a key that sorts after this concurrency key's entries and before the
-        next one's.
-        """
+        """Return a key that sorts just after all of this concurrency key's entries."""
         return f"{self.due_of(concurrency_key)}:"
 
     def due_key(self, position: Position) -> str:
@@ -77,9 +75,7 @@ class KeyedIndex:
         return key, self.period_of(position.time) + key.removeprefix(self.due)
 
     def group_end(self, position: Position) -> str:
-        """Return a key in the index by time that skips the rest of this period and
-        concurrency key.
-        """
+        """Return a key that sorts just after this concurrency key's entries in this period."""
         return f"{self.period_of(position.time)}{_escape(position.concurrency_key)}/:"
 
     def parse_entry(self, key: str) -> Position:

@@ -44,9 +44,7 @@ def is_valid_name(name: str) -> bool:
 
 
 def new_lease_id(random_bytes: Callable[[int], bytes]) -> int:
-    """Return a random lease ID far from those that nodes assign, but safe as a
-    JavaScript number.
-    """
+    """Return a random lease ID that is far from node-assigned IDs, and exact in JavaScript."""
     return 1 << 52 | int.from_bytes(random_bytes(7)) >> 4
 
 

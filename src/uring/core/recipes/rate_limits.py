@@ -24,15 +24,16 @@ SKEW_SECONDS_MAX = 3.0
 """A state whose write time is further in the future than this was written with a wrong clock."""
 ROUNDING_SECONDS = 2e-6
 VERSION_MAX = 1 << 31
-"""The key version from which values are stored as absolute.  Versions stop counting at
-twice this."""
+"""The key version from which ``busy_until`` is stored as an absolute time.
+
+Versions stop counting at twice this number, so values cannot stay relative to them.
+"""
 HORIZON_SECONDS_MAX = 0.5
 """How far in advance a slot can be reserved."""
 POSTPONE_SECONDS = 30.0
 """How soon a postponed job should try again, in case the limit has been raised meanwhile."""
 POSTPONE_SPACING_SECONDS = 0.05
-"""The spacing between postponed jobs' retries, which keeps a large backlog from overloading
-workers."""
+"""The gap between postponed jobs' retries, so that a large backlog cannot overload workers."""
 TURN_SECONDS_MIN = 1.0
 """The minimum length of a turn: the time a postponed job may need to start and reach its call."""
 
@@ -60,8 +61,7 @@ class Postponed(Stored, frozen=True):
 
     until: float
     wait: float
-    """How long the jobs are willing to wait for a slot.  Only callers that wait longer yield to
-    them."""
+    """How long the jobs will wait for a slot.  Only callers that wait longer yield to them."""
     turn: float
 
     def turn_end(self, time: float) -> float:
@@ -79,8 +79,7 @@ class State(Stored, frozen=True):
     queue_end: float = 0
     """The time at which the next rejected job should be told to retry."""
     interval: float = 0
-    """The seconds that one call costs.  Each increment of the key's version adds it to
-    ``busy_until``."""
+    """The cost of one call in seconds, which each new key version adds to ``busy_until``."""
     postponed: Postponed | None = None
     has_horizon: bool = False
     """False if release 0.5 wrote the state.  Its callers reserve slots arbitrarily far ahead."""
@@ -202,9 +201,7 @@ class State(Stored, frozen=True):
         return replace(self, queue_end=time + spacing, postponed=jobs), time
 
     def gives_way_until(self, now: float, call: Call, wait: float, deadline: float) -> float | None:
-        """Return the time until which a caller must yield to postponed jobs, or None if it need
-        not.
-        """
+        """Return until when a caller must yield to postponed jobs, or None if it need not."""
         if self.postponed is None or wait <= self.postponed.wait:
             return None
         slot = self.slot(now, call)
@@ -213,9 +210,7 @@ class State(Stored, frozen=True):
 
 
 def portable_value(key: str, value: str | bytes, version: int) -> str | bytes:
-    """Return a value for ``key`` that does not depend on its version, for use in another
-    cluster.
-    """
+    """Return a version-independent value for ``key``, for copying to another cluster."""
     state = State.decode(value) if key.startswith(PREFIX) else None
     if state is None or not state.interval:
         return value

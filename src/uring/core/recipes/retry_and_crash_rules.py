@@ -84,7 +84,8 @@ class Rules:
         return self.max_attempts is not None and attempts >= self.max_attempts
 
     def gives_up(self, attempts: int, was_alone: bool) -> bool:
-        """Return whether to give up the run after a crash.  ``was_alone``: no other job was
-        running.
+        """Return whether to give up the run after a crash.
+
+        ``was_alone`` is true if the client was running no other job that could have caused it.
         """
         return self.is_last(attempts) and was_alone

@@ -13,8 +13,10 @@ from typing import Literal, TypeAlias
 from uring.core.recipes.timers import Record
 
 Ending: TypeAlias = Literal["succeeded", "failed", "none"]
-"""A crash counts as "failed". "none" means that the job was snoozed, interrupted or never
-called."""
+"""The outcome of an attempt.
+
+A crash counts as "failed". "none" means that the job was snoozed, interrupted or never called.
+"""
 
 
 def apparent_ending(

@@ -44,9 +44,7 @@ class PublishedLimits:
         slots: Iterable[str],
         is_paused: bool = False,
     ) -> Self:
-        """Build the limits from the keys below ``keys.worker``, ``keys.full`` and the
-        slot prefix.
-        """
+        """Build the limits from the timer set's ``worker``, ``full`` and slot keys."""
         busy = {keys.worker + key.removeprefix(keys.full) for key in full}
         free = [info for key, info in workers.items() if info and key not in busy]
         limits = [info.per_key for info in workers.values() if info and info.runs_keyed]
@@ -68,9 +66,7 @@ class PublishedLimits:
         )
 
     def hold_back(self, concurrency_key: str | None) -> bool:
-        """Return whether a due timer with this concurrency key waits only for a limit or
-        a pause.
-        """
+        """Return whether a limit or a pause holds back due timers with this concurrency key."""
         if concurrency_key is None:
             return self.limits_unkeyed
         return self.limits_all_keys or concurrency_key in self.saturated

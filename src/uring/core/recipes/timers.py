@@ -38,8 +38,7 @@ class Entry(Stored, frozen=True):
     id: str
     crashes: int = 0
     zone: str | None = None
-    """The timer's time zone; None for UTC.  A worker that does not know the zone skips
-    the timer."""
+    """The time zone, or None for UTC.  Workers that do not know the zone skip the timer."""
 
 
 class Failure(Stored, frozen=True):
@@ -49,8 +48,7 @@ class Failure(Stored, frozen=True):
     crashes: int = 0
     failed: bool = False
     moved_on: bool = False
-    """Whether a recurring timer has given up the failed run and advanced.  Not stored
-    before 0.6."""
+    """Whether a recurring timer has moved past the failed run.  Not stored before 0.6."""
 
 
 class ClaimInfo(Stored, frozen=True):
@@ -66,8 +64,7 @@ class ClaimInfo(Stored, frozen=True):
     is_alone: bool = False
     """Whether the client is running no other job.  Stored only if a crash could give up the run."""
     merges: bool = False
-    """Whether the worker preserves changes made to the record during the run; 0.4 workers
-    do not."""
+    """Whether the worker keeps changes made to the record during the run; 0.4 does not."""
     concurrency_key: str | None = None
     slot: int = 0
     """The run's slot number under ``concurrency_key``.  The record's key may have changed since."""
@@ -97,8 +94,10 @@ class Record(Stored, frozen=True):
     """The stored state of one timer."""
 
     id: str
-    """An ID that changes when the timer is replaced, but not when set again with the same
-    timetable."""
+    """The timer's identity, which changes when the timer is replaced.
+
+    Setting a recurring timer again with the same timetable keeps the ID.
+    """
     due: int
     start: int
     """The earliest time at which the next attempt may start."""
@@ -131,8 +130,10 @@ class Record(Stored, frozen=True):
     """How many times the job has snoozed the run for ``due``."""
     concurrency_key: str | None = None
     trace: Any = None
-    """The trace context of the call that set the timer.  Typed Any so a bad value can't
-    break it."""
+    """The trace context of the call that set the timer.
+
+    The type is Any, so that a malformed value cannot make the whole record unreadable.
+    """
 
     @property
     def is_recurring(self) -> bool:
@@ -189,9 +190,7 @@ class Record(Stored, frozen=True):
         return replace(self, due=due, attempts=self.past_attempts + 1, is_padded=False)
 
     def interrupt(self, until: int = 0) -> Self:
-        """Record that the worker handed the attempt back, for example because it is
-        shutting down.
-        """
+        """Record that the worker handed the attempt back, for example to shut down."""
         return replace(self, start=max(self.start, until), uncounted=self.uncounted + 1)
 
     def postpone(self, until: int) -> Self:
@@ -232,9 +231,7 @@ class Record(Stored, frozen=True):
         return replace(self, attempts=max(1, attempts), is_padded=not attempts)
 
     def end(self, now: int, error: str | None, retry_in: int | None, exits: bool) -> Self | None:
-        """Record the end of the attempt.  Return None if the timer is done and should be
-        deleted.
-        """
+        """Record the end of the attempt.  Return None if the timer should be deleted."""
         if error is None and not self.is_recurring:
             return None
         crashes = self.crashes + 1 if exits else 0
