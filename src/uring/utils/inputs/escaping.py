@@ -1,14 +1,11 @@
-"""Escapes untrusted text, so that a terminal displays control characters instead of
-running them.
-"""
+"""Escapes users' text, so that a terminal shows control characters instead of obeying them."""
 
 from __future__ import annotations
 
 import re
 
 _CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Characters that move the cursor, start an escape sequence, change the text direction, or are lone
-surrogates."""
+"""Matches terminal control characters, text direction overrides and lone surrogates."""
 
 
 def one_line(text: str) -> str:

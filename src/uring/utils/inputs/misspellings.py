@@ -20,13 +20,11 @@ _OF_NODES = """
 """
 """The node's options, duplicated here because importing them would slow down the CLI's startup."""
 _FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS RUN_ID TESTING WITNESS"
-"""Variables that test fixtures and commands such as ``uring lock`` set for their child
-processes."""
+"""Variables that test fixtures and commands such as ``uring lock`` set for subprocesses."""
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
 )
-"""All known variables.  Nodes and clients often share an environment, so each accepts the
-other's."""
+"""All known variables, of both nodes and clients, which often share an environment."""
 _OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
 """Variables that Kubernetes sets in every pod if a service's name begins with "uring"."""
 _MISTAKEN_FOR = {"URING_CONFIG": "URING_SETTINGS"} | {

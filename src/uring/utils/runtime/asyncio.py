@@ -137,9 +137,7 @@ class AsyncioRuntime(Runtime):
             _call_in(loop, lambda: self.spawn(work()))
 
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
-        """Hook into ``asyncio.run``, which closes async generators after all tasks have
-        finished.
-        """
+        """Use an async generator, which ``asyncio.run`` closes after all tasks finish."""
 
         async def lasting() -> AsyncIterator[None]:
             try:
@@ -155,9 +153,7 @@ class AsyncioRuntime(Runtime):
         return generator
 
     def shielded(self) -> AbstractContextManager[Any]:
-        """Shield the block from anyio's cancel scopes, which cancel again on every loop
-        iteration.
-        """
+        """Shield from anyio's cancel scopes, which cancel the task on every loop iteration."""
         anyio = sys.modules.get("anyio")
         return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
 

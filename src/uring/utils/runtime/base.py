@@ -155,8 +155,9 @@ class Task(Generic[T]):
         return self._result
 
     async def wait(self, timeout: float | None = None) -> bool:
-        """Wait for the task, and return whether it finished.  Cancelling the wait spares
-        the task.
+        """Wait up to ``timeout`` seconds for the task, and return whether it has finished.
+
+        Cancelling the wait does not cancel the task.
         """
         return await self._ended.until(lambda: self.is_done, timeout)
 
@@ -199,8 +200,7 @@ class Runtime(ABC):
     """Reads the machine's wall clock, which may be wrong and may jump."""
     random_bytes: Callable[[int], bytes] = staticmethod(os.urandom)
     has_one_loop = False
-    """Whether there is only one loop, so that ``threadsafe`` itself can be called from
-    any thread."""
+    """Whether there is only one loop, so that any thread can call ``threadsafe`` itself."""
     has_processes = True
     """Whether subprocesses such as the witness can be used; False with a simulated clock."""
     has_blocking_work = False
@@ -326,9 +326,7 @@ class Runtime(ABC):
         await Condition(self).wait(max(0.0, seconds))
 
     async def timeout(self, seconds: float, work: Awaitable[T]) -> T:
-        """Await ``work``.  If it takes longer than ``seconds``, cancel it and raise
-        TimeoutError.
-        """
+        """Await ``work``, but cancel it and raise TimeoutError after ``seconds``."""
         task = self.start(work)
         is_late = False
 

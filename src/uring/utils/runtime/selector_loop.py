@@ -84,8 +84,7 @@ class SelectorLoop:
         self._own_threads: set[int] = set()
         """The background thread's ID.  An exiting thread and its successor can briefly overlap."""
         self._starting: set[threading.Thread] = set()
-        """Threads that are still starting up.  The thread that starts them may be holding the
-        mutex."""
+        """Threads that are still starting.  The thread that starts them may hold the mutex."""
         self._is_running = False
         self._lacks_thread = False
         self._gives_up_at = math.inf

@@ -17,9 +17,7 @@ T = TypeVar("T")
 
 
 class SocketNetwork(Connector):
-    """Resolves names and connects in threads.  If the caller is cancelled, the thread is
-    abandoned.
-    """
+    """Resolves names and connects in threads, which are abandoned on cancellation."""
 
     @abstractmethod
     async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:
@@ -37,9 +35,7 @@ class SocketNetwork(Connector):
         return await self._attach(sock, receiver)
 
     async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
-        """Call ``function`` in a thread.  If the caller is cancelled, pass the result to
-        ``discard``.
-        """
+        """Call ``function`` in a thread.  On cancellation, pass its result to ``discard``."""
         returned: Future[T] = self._runtime.future()
         results: list[T] = []
 

@@ -29,9 +29,7 @@ _loops: dict[int, SelectorLoop] = {}
 
 
 class _Cancelled(BaseException):
-    """Raised inside a cancelled task.  Callers see ``concurrent.futures.CancelledError``
-    instead.
-    """
+    """Raised in a cancelled task.  Callers see ``concurrent.futures.CancelledError``."""
 
 
 def process_loop() -> SelectorLoop:

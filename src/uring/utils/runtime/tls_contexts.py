@@ -40,9 +40,7 @@ def _trusting(file: str) -> ssl.SSLContext:
 
 
 def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
-    """Load the client's certificate, any intermediates in its file, and its key into
-    ``context``.
-    """
+    """Load the client's certificate chain and private key into ``context``."""
 
     def refuse_password() -> bytes:  # otherwise OpenSSL would prompt for a password
         raise InputError(key, "the key is encrypted; decrypt it with `openssl pkey`")

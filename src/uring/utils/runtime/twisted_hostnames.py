@@ -17,8 +17,10 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 LOOKUP_SECONDS = 30.0
-"""The DNS lookup timeout.  Twisted's resolver never responds after an unexpected error, such as too
-many open files."""
+"""The timeout for DNS lookups.
+
+Twisted's resolver never responds after an unexpected error, such as too many open files.
+"""
 
 
 @implementer(IStreamClientEndpoint)

@@ -30,9 +30,7 @@ class TwistedNetwork(Connector):
         self._reactor = reactor
 
     async def _look_up(self, host: str, port: int) -> list[Address]:
-        """Resolve ``host``.  IP addresses skip the thread pool, which hung lookups may
-        have filled.
-        """
+        """Resolve ``host``.  IP addresses bypass the thread pool, in case lookups hang it."""
         hosts = [host] if isIPAddress(host) or isIPv6Address(host) else await self._resolve(host)
         if not hosts:
             raise socket.gaierror(host)

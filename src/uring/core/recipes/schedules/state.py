@@ -55,8 +55,7 @@ class State:
     next: int
     """The earliest due time that has not been run or skipped."""
     begun: int = 0
-    """The latest due time that has been run or skipped.  Changing the timetable never goes back
-    past it."""
+    """The latest due time that was run or skipped.  A new timetable always starts after it."""
     former: tuple[tuple[Timetable, int], ...] = ()
     """Replaced timetables that still have runs due, each with the time when it was replaced."""
     paused: bool = False
@@ -65,8 +64,7 @@ class State:
     current: Attempt | None = None
     """The latest attempt of the unfinished run: running, interrupted, or waiting for a retry."""
     is_early: bool = False
-    """Whether ``current`` was claimed ahead of its due time.  Its start time is then the
-    due time."""
+    """Whether ``current`` was claimed before its due time, which is then its start time."""
     failures: int = 0
     """The number of failed attempts of the current run."""
     last: Attempt | None = None
@@ -74,8 +72,7 @@ class State:
     count: int = 0
     """The total number of attempts started, which also selects the next history key."""
     external: bool = False
-    """Whether another scheduler, such as Celery's, sets ``next``.  ``cron`` is then
-    free-form text."""
+    """Whether another scheduler, such as Celery's, sets ``next``; ``cron`` is then any text."""
     uncounted: int = 0
     """The number of attempts of the current run that do not count towards ``max_attempts``."""
     retry_at: int | None = None
@@ -190,9 +187,7 @@ class State:
         return evolve(state, current=None, failures=0, uncounted=0, snoozes=0)
 
     def interrupt(self) -> Self:
-        """Record that the process handed the attempt back, for example because it is
-        shutting down.
-        """
+        """Record that the process handed the attempt back, for example to shut down."""
         return evolve(self, is_early=False, uncounted=self.uncounted + 1)
 
     def snooze(self) -> Self:
@@ -225,8 +220,7 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     count: int
-    """``State.count`` when this was written.  If they differ, a 0.3 process has run the
-    job since."""
+    """``State.count`` at the time of writing.  A mismatch means a 0.3 process ran the job since."""
     crashes: int = 0
     """The number of consecutive crashes."""
     not_before: int = 0
