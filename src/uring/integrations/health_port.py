@@ -105,5 +105,4 @@ class _Handler(BaseHTTPRequestHandler):
         self.do_GET()
 
     def log_message(self, format: str, *args: Any) -> None:  # noqa: A002
-        """Disable request logging, because probes arrive every few seconds and would
-        flood the log."""
+        """Disable request logging, because frequent probes would flood the log."""

@@ -51,9 +51,7 @@ class AtomicJob:
 
     @property
     def _key(self) -> str:
-        """The cluster key of the run's schedule or timer, which exists while a retry is
-        possible.
-        """
+        """The schedule's or timer's cluster key, which exists while the run can be retried."""
         run = self.run
         return STATE + run.name if run.timer is None else Keys(run.name).timer + run.timer
 
@@ -62,9 +60,7 @@ class AtomicJob:
         return Fences(self.backend, self.connection)
 
     def call_once(self, job: Callable[[], object]) -> Any:
-        """Call ``job``, unless the run has already committed or its timer was cancelled or
-        replaced.
-        """
+        """Call ``job``, unless the run has committed or its timer was cancelled or replaced."""
         try:
             return self._call_once(job)
         except Superseded:

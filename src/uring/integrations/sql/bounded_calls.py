@@ -42,9 +42,7 @@ class BoundedCalls:
         raise TimeoutError(f"no answer within {WAIT_SECONDS:g} s")
 
     def _wait_for(self, function: Callable[[], Any]) -> Any:
-        """Submit ``function``, wait up to ``WAIT_SECONDS``, and return its possibly
-        pending future.
-        """
+        """Submit ``function``, and return its future once it is done or the wait times out."""
         answer: Future[Any] = Future()
         with self._lock:
             self._requests.put((function, answer))

@@ -65,9 +65,7 @@ class Series:
     def decode(
         cls, change_id: str, text: str | None, replaces: bool, called: int, committed: int | None
     ) -> Self | None:
-        """Build the series from a row's columns, or return None if this release cannot
-        decode it.
-        """
+        """Decode a series from a row's columns, or return None if this release cannot."""
         if text is None:
             return cls(change_id, (Step(None, True, called, committed),))
         record = Record.decode(text)
@@ -112,9 +110,7 @@ class Series:
         return self.steps[-1].number
 
     def followed_by(self, newer: Series) -> Series:
-        """Append the single step of ``newer``, and drop the earlier steps that it makes
-        redundant.
-        """
+        """Append the single step of ``newer``, and drop the steps that it makes redundant."""
         step = replace(newer.main, number=self.last_number + 1)
         if step.record is None:
             return newer
@@ -128,9 +124,7 @@ class Series:
         return Series(self.id, (*kept, step)) if kept else newer
 
     def as_change(self, name: str, relayed: int = -1) -> TimerChange | None:
-        """Combine the steps numbered above ``relayed`` into one change, or return None if
-        none are.
-        """
+        """Combine the steps numbered above ``relayed`` into one change, if there are any."""
         steps = [each for each in self.steps if each.number > relayed]
         if not steps:
             return None

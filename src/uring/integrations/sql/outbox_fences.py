@@ -38,9 +38,7 @@ A relay cannot see whether those rows still exist, so their receipts expire by a
 
 
 class Receipt(Stored, frozen=True, array_like=True):
-    """A record that an outbox row's changes have been applied, up to and including step
-    ``number``.
-    """
+    """Proof that an outbox row has been applied, up to and including step ``number``."""
 
     digest: str
     series: str
@@ -63,12 +61,10 @@ class _Value(Stored, frozen=True):
 class Fence:
     key: str
     is_unchanged: tuple[dict[str, Any], ...]
-    """Transaction conditions that fail if another process has written to the key in the
-    meantime."""
+    """Transaction conditions that fail if another process has since written to the key."""
     receipts: tuple[Receipt, ...] = ()
     continues: bool = False
-    """Whether the relay that last wrote the key may go on to apply rows that it has
-    already read."""
+    """Whether the key's last writer may still apply more rows without rereading them."""
 
     @classmethod
     def of(cls, key: str, item: Item | None) -> Self:

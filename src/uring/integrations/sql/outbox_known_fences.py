@@ -41,9 +41,7 @@ class KnownFences:
         return found if len(found) == len(keys) and self._missing_confirmations <= 0 else None
 
     def check(self, current: Iterable[Fence]) -> None:
-        """Compare freshly read fences with the cache, to detect whether other processes
-        write them.
-        """
+        """Compare freshly read fences with the cache, to detect writes by other processes."""
         for fence in current:
             if (known := self._fences.pop(fence.key, None)) is None:
                 continue

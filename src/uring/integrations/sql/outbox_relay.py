@@ -60,8 +60,7 @@ def by_set(claims: Iterable[Claim]) -> dict[str, list[Claim]]:
 class _Snapshot(NamedTuple):
     fences: dict[str, Fence]
     rows: dict[str, Row]
-    """The claimed rows and the rows that the receipts refer to, by digest.  Read after
-    ``fences``."""
+    """The claimed rows and the rows that receipts refer to, all read after ``fences``."""
 
 
 @define

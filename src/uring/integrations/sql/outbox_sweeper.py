@@ -217,9 +217,7 @@ class Sweeper:
         self.unreachable = None
 
     def _has_caught_up(self, began: float) -> bool:
-        """Return whether the outbox has no rows left that were created before the time
-        ``began``.
-        """
+        """Return whether all rows created before the time ``began`` have left the outbox."""
         # Read the clock before the query.  Otherwise, a slow response would make old rows look as
         # if they were created after ``began``.
         elapsed = self._runtime.seconds() - began

@@ -323,11 +323,10 @@ class OutboxTable:
     def claim_and_read(
         self, digests: Collection[str], now: int, others: Collection[str]
     ) -> Claimed:
-        """Like :meth:`claim`, but return whole rows, and also read the rows with the digests
-        ``others``.
+        """Like :meth:`claim`, but return whole rows, and also read the rows in ``others``.
 
-        The rows in ``others`` have usually been deleted.  The claiming statement therefore only
-        counts them, and a second query reads them if any still exist.
+        Those rows have usually been deleted.  The claiming statement therefore only counts them,
+        and a second query reads them if any still exist.
         """
         listed, parameters = sql_list("digest", digests)
         named, more = sql_list("other", others)
@@ -370,9 +369,7 @@ class OutboxTable:
         return self._write(_claiming("called + {now} - created"), condition)
 
     def delete(self, rows: Collection[Row]) -> list[str]:
-        """Delete the ``rows`` that are neither locked nor changed, and return the deleted
-        digests.
-        """
+        """Delete ``rows``, except locked or changed ones, and return the deleted digests."""
         digests, parameters = sql_list("digest", [row.digest for row in rows])
         changes, more = sql_list("change", [row.change_id for row in rows])
         condition = f"digest IN {digests} AND change_id IN {changes}"

@@ -15,9 +15,7 @@ from uring.integrations.sql.timer_cancellation import Superseded, current_record
 
 
 class OutboxReader:
-    """Reads outbox rows with a timeout, so that jobs still run while the database is
-    unavailable.
-    """
+    """Reads outbox rows with a timeout, so that jobs still run while the database is down."""
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend

@@ -39,9 +39,7 @@ class _Found(NamedTuple):
 
 
 def table_access(connection: Connection, table: str) -> Access:
-    """Return ``connection``'s access to ``table``.  A missing table does not abort a
-    transaction.
-    """
+    """Return ``connection``'s access to ``table``, without aborting its transaction."""
     return _find(connection, table).access
 
 
@@ -50,9 +48,7 @@ def has_table(connection: Connection, table: str) -> bool:
 
 
 def use_shared_table(backend: Backend, connection: Connection) -> None:
-    """Make ``connection`` use the shared outbox table, if :func:`outbox_access` has
-    resolved one.
-    """
+    """Make ``connection`` use the shared table, if :func:`outbox_access` has resolved it."""
     connection.outbox_table = _shared_tables.get(backend, connection.outbox_table)
 
 
@@ -70,9 +66,7 @@ def outbox_access(backend: Backend, connection: Connection | None = None) -> Acc
 
 
 def database_identity(connection: Connection) -> tuple[str, ...]:
-    """Return a value that uniquely identifies the database.  It changes when PostgreSQL
-    restarts.
-    """
+    """Return a unique ID for the database.  The ID changes when PostgreSQL restarts."""
     [(value,)] = connection.execute(f"SELECT {IDENTITY[connection.vendor]}")
     return as_identity(connection, value)
 
