@@ -24,5 +24,5 @@ class UringConfig(AppConfig):
         checks.register(check_settings, "uring")
         checks.register(check_jobs, "uring")
         autodiscover_modules("jobs")
-        if inline_worker not in inline_workers:  # tests can make the applications ready again
+        if inline_worker not in inline_workers:  # ready() can run more than once in tests.
             inline_workers.append(inline_worker)

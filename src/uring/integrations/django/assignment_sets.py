@@ -1,4 +1,4 @@
-"""Items that commit with Django's transactions, and the handlers that serve them."""
+"""Assignment sets whose item changes commit with Django's transactions, and their handlers."""
 
 from __future__ import annotations
 

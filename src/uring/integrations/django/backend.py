@@ -45,7 +45,9 @@ class DjangoConnection(Connection):
     def __init__(self, using: str) -> None:
         self._using = using
         self._connection = connections[using]
-        self._commits = not self._connection.in_atomic_block  # that of a TestCase never does
+        # An atomic block that is already open, such as a TestCase's, keeps the job's own block from
+        # committing, so the job's on_commit hooks will not run.
+        self._commits = not self._connection.in_atomic_block
         self.vendor = self._connection.vendor
         self.sequence_advice = (
             f"run the output of manage.py sqlsequencereset uring --database {using}"
@@ -68,7 +70,9 @@ class DjangoConnection(Connection):
         return transaction.atomic(self._using)
 
     def on_commit(self, hook: Callable[[], object]) -> None:
-        def call() -> None:  # Django logs the name of a failed hook, which a partial lacks
+        # Wrap the hook in a plain function.  Django logs the __qualname__ of a robust hook that
+        # fails, and a partial has no such attribute.
+        def call() -> None:
             hook()
 
         transaction.on_commit(call, self._using, robust=True)
@@ -78,7 +82,8 @@ class DjangoConnection(Connection):
         return self._connection.connection
 
     def discard(self) -> None:
-        self.driver().close()  # a pool would keep it otherwise
+        # Close the driver's connection first, or Django would return it to the pool for reuse.
+        self.driver().close()
         self._connection.close()
 
     def has_required_hooks(self) -> bool:

@@ -25,7 +25,8 @@ def check_settings(**arguments: Any) -> list[CheckMessage]:
 
 
 def check_jobs(**arguments: Any) -> list[CheckMessage]:
-    if check_settings():  # each job would report the same error
+    # If the settings are invalid, every job would repeat the error from check_settings().
+    if check_settings():
         return []
     errors: list[CheckMessage] = []
     titles = set()

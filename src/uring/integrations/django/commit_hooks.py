@@ -37,7 +37,9 @@ class RelayHook(Hook):
     of_transaction: dict[str, str]
 
     def __call__(self) -> None:
-        if connections[self.using].in_atomic_block:  # a test has captured the hook
+        # The transaction is still open, so a test is calling the hook, as
+        # captureOnCommitCallbacks() does.
+        if connections[self.using].in_atomic_block:
             self.apply()
         elif self.of_transaction:
             sets = self.of_transaction.copy()
@@ -56,7 +58,9 @@ class DirectHook(Hook):
     open_transactions: int
 
     def __call__(self) -> None:
-        if self in waiting_hooks():  # a test has captured the hook, perhaps in one database only
+        # The hook is still registered, so a test is calling it without a commit.  The test may
+        # capture the hooks of only one database, so do not wait for the others.
+        if self in waiting_hooks():
             self.open_transactions = 1
         self.open_transactions -= 1
         if not self.open_transactions:
@@ -78,7 +82,7 @@ def open_transactions() -> list[BaseDatabaseWrapper]:
 
 
 def is_in_real_transaction(connection: BaseDatabaseWrapper) -> bool:
-    """Return whether ``connection`` has an open transaction, other than that of a TestCase."""
+    """Return whether ``connection`` has an open transaction that is not inside a TestCase."""
     return _is_in_transaction(connection) and not _is_in_test_case(connection, 0)
 
 
@@ -100,7 +104,9 @@ def relay_on_commit(
     shared = next((each.of_transaction for each in alike), {})
     hook = RelayHook(connection.alias, outbox, list(sets), shared)
     shared.update(sets)
-    # An atomic job has not failed if its process dies before a robust hook.  Tests need the errors.
+    # Register the hook as robust.  An atomic job fails if its process dies before a non-robust hook
+    # has run, but a missed relay is harmless, because a worker relays the rows later.  In a
+    # TestCase, the hook is not robust, so that its errors reach the test.
     connection.on_commit(hook, robust=not _is_in_test_case(connection, 0))
 
 

@@ -82,7 +82,8 @@ def name_prefix() -> str:
 
 def prefixed(name: str) -> str:
     """Add ``URING["PREFIX"]`` to the name of a schedule, timer set or lock."""
-    # The client must refuse an invalid name in every environment, with or without a prefix.
+    # Leave an empty or non-string name unchanged, so that the client rejects it whether or not this
+    # environment has a prefix.
     return name_prefix() + name if name and isinstance(name, str) else name
 
 

@@ -18,7 +18,8 @@ from uring.client.transport import json_text
 
 class _Encoder(DjangoJSONEncoder):
     def default(self, value: Any) -> Any:
-        # Django drops the microseconds, and a lookup by such a time would find nothing.
+        # Keep the full precision.  Django's encoder truncates times to milliseconds, so a job that
+        # looks up a row by such a time would not find it.
         return value.isoformat() if isinstance(value, datetime | time) else super().default(value)
 
 
@@ -27,7 +28,7 @@ def as_json(data: Any) -> Any:
     try:
         return json_text.decode(_Encoder().encode(data).encode())
     except (TypeError, ValueError, RecursionError):
-        return data  # the client refuses it, and says what it accepts
+        return data  # Let the client reject the data, because its error explains what is accepted.
 
 
 def as_aware(value: Any) -> Any:

@@ -17,7 +17,10 @@ if TYPE_CHECKING:
     from uring.client.sync import Run
 
 _applied: WeakKeyDictionary[Hook, object] = WeakKeyDictionary()
-"""The client's configuration when each change was applied, which identifies the test's node."""
+"""For each commit hook that was already applied, the client configuration at that time.
+
+Each test node has its own configuration, so a hook is applied once per node.
+"""
 
 
 def apply_timer_changes() -> None:

@@ -30,18 +30,22 @@ def _call(work: Callable[[Any], object], holder: Any) -> object:
 
 
 def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
-    """Call a function of the project in one of uring's threads."""
+    """Call project code in one of uring's threads, and close its connections afterwards."""
     close_old_connections()
     try:
         return function(*arguments)
     finally:
-        # The thread may end now, and would take a persistent connection with it.
+        # Close persistent connections too, because the thread may exit now and would leak them.
         connections.close_all()
         caches.close_all()
 
 
 def _wait_lost(holder: Any, timeout: float | timedelta | None = None) -> Any:
-    """Wait without connections: a process can have more idle partitions than the database has."""
+    """Close this thread's idle database connections, and then call ``holder.wait_lost``.
+
+    Each partition's handler waits in its own thread, and a process can own more partitions than the
+    database allows connections.
+    """
     if check_timeout("timeout", timeout) != 0:
         reset_queries()
         for each in connections.all(initialized_only=True):

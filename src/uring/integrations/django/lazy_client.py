@@ -25,13 +25,17 @@ _UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), 
 
 
 class _Context(Context):
-    """Modules use the client when they are imported, so wrong settings must be reported later."""
+    """A client context that reads Django's settings lazily.
+
+    Project modules use the client at import time, so invalid settings must not raise an error until
+    later.
+    """
 
     overrides = 0
-    """The number of active ``override_settings(URING=...)``."""
+    """The number of ``override_settings(URING=...)`` blocks that are currently active."""
 
     def read_settings(self) -> None:
-        """Raises ImproperlyConfigured."""
+        """Read the settings unless that was already done.  May raise ImproperlyConfigured."""
         if self._own is _UNREAD:
             given = client_configuration()
             self._configure(given._replace(follows_tests=True))
@@ -86,7 +90,7 @@ def _follow_override(setting: str, enter: bool, **arguments: Any) -> None:
 
 
 def _runs_tests() -> bool:
-    """Tell whether ``manage.py test`` or pytest-django has set up the environment for tests."""
+    """Return whether ``manage.py test`` or pytest-django has set up the test environment."""
     state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
     has_runner = "django.test.runner" in sys.modules or "pytest" in sys.modules
     return has_runner and hasattr(state, "saved_data")

@@ -1,7 +1,7 @@
-"""Uses the caller's database connection in another thread.
+"""Runs queries in a helper thread that borrows the caller's database connection.
 
-This lets the caller stop waiting for a database that does not answer.  It also works in async code,
-where Django refuses to run queries.
+This lets the caller time out if the database does not respond.  It also works in async code, where
+Django refuses to run queries.
 """
 
 from __future__ import annotations
@@ -21,17 +21,23 @@ from uring.integrations.django.lazy_client import context
 
 T = TypeVar("T")
 RETRY_SECONDS = 10.0
-"""How long a call that still hangs makes further calls fail immediately, so threads stay few."""
+"""How long new calls fail immediately while a timed-out call is still hanging.
+
+Each hanging call occupies a thread, so this keeps threads from piling up.
+"""
 _hanging: dict[str, tuple[Future[Any], float]] = {}
-"""The last call to each database that has timed out, and when it did."""
+"""For each database alias, the future of the last call that timed out, and when it did."""
 
 
 class NoAnswer(Exception):
-    """The database has not answered in time."""
+    """The database did not respond within the timeout."""
 
 
 def call_in_thread(using: str, function: Callable[[], T], seconds: float | None = None) -> T:
-    """Return ``function()``, or raise NoAnswer after ``seconds``.  No transaction may be open."""
+    """Call ``function`` in a helper thread, and raise NoAnswer if it takes over ``seconds``.
+
+    The thread uses the caller's connection to ``using``, which must not have an open transaction.
+    """
     clock = context.runtime.seconds
     if seconds is not None and using in _hanging:
         earlier, since = _hanging[using]
@@ -52,7 +58,11 @@ def call_in_thread(using: str, function: Callable[[], T], seconds: float | None 
 
 @contextmanager
 def borrowed(using: str) -> Iterator[None]:
-    """Leave no new connection in a thread or a task that may never close it."""
+    """Close the connection to ``using`` on exit if the block opened it.
+
+    The calling thread or async task may never close the connection itself, and would leak it.
+    Synchronous code in the main thread keeps its connection.
+    """
     is_new = connections[using].connection is None
     try:
         yield
@@ -80,7 +90,7 @@ class _Loan(Generic[T]):
         self._is_abandoned = False
 
     def start(self) -> bool:
-        """Return False if there are no new threads, as at the interpreter's exit."""
+        """Start the thread, or return False if that is impossible, as at interpreter shutdown."""
         if sys.is_finalizing():
             return False
         thread = threading.Thread(target=copy_context().run, args=(self._run,), daemon=True)
@@ -93,7 +103,11 @@ class _Loan(Generic[T]):
         return True
 
     def take_back(self) -> bool:
-        """Return whether the call has ended.  If not, the caller gets a new connection."""
+        """Take the connection back from the thread, and return whether the call has finished.
+
+        If it has not, the thread keeps the connection and closes it later, and the caller gets a
+        new one.
+        """
         self._is_abandoned = not self.outcome.done()
         self._decided.set()
         if self._is_abandoned:

@@ -15,7 +15,10 @@ from uring.utils.runtime.base import Task
 
 
 class _Core(core.Settings[Any]):
-    """Reads ``PREFIX`` when it connects: the module that declares it may precede the settings."""
+    """Live settings that read ``URING["PREFIX"]`` only when they connect.
+
+    The module that creates them may be imported before Django's settings are configured.
+    """
 
     def __init__(self, prefix: str) -> None:
         super().__init__(context, prefix, msgspec.json.decode, lazy=True)
@@ -27,7 +30,7 @@ class _Core(core.Settings[Any]):
 
 
 class _Settings(Settings[Any], core=f"{__name__}._Core"):
-    """The blocking object for ``_Core``."""
+    """The blocking wrapper around ``_Core``."""
 
 
 def live_settings(prefix: str) -> Settings[Any]:

@@ -28,7 +28,7 @@ class Fence(models.Model):
 
 
 class _Change(models.Model):
-    """A row that holds the latest change of something until the change has reached the cluster."""
+    """An outbox row, which holds a timer's or item's change until it reaches the cluster."""
 
     digest = models.CharField(max_length=64, primary_key=True)
     change_id = models.CharField(max_length=32)
@@ -51,7 +51,7 @@ class _Change(models.Model):
 
 
 class Outbox(_Change):
-    """A change of a timer."""
+    """A pending change to a timer."""
 
     class Meta:
         default_permissions = ()
@@ -59,7 +59,7 @@ class Outbox(_Change):
 
 
 class ItemOutbox(_Change):
-    """A change of an item."""
+    """A pending change to an item in an assignment set."""
 
     class Meta:
         db_table = "uring_item_outbox"

@@ -1,4 +1,4 @@
-"""Decides whether a change of a timer or an item goes through an outbox or directly to uring."""
+"""Decides whether a timer or item change goes through an outbox or directly to the cluster."""
 
 from __future__ import annotations
 
@@ -33,13 +33,19 @@ from uring.integrations.sql.table_access import Access
 
 T = TypeVar("T")
 ANSWER_SECONDS_MIN = 2.0
-"""A database that may have an outbox gets the client's timeout to answer, but at least this."""
+"""The minimum timeout for checking a database that may have an outbox.
+
+The client's timeout is used instead if it is longer.
+"""
 UNUSED_SECONDS = 0.5
-"""How long to wait for a database that had no outbox when it last answered."""
+"""The timeout for checking a database that had no outbox when it was last checked."""
 _has_outbox: dict[Outbox, bool] = {}
-"""Whether each outbox was writable, as far as this process has seen."""
+"""Whether each outbox was usable when this process last checked it."""
 _item_databases: set[str | None] = set()
-"""The ``using`` of each set of items.  A project without any never looks at their table."""
+"""The ``using`` argument of each declared assignment set.
+
+If the project declares none, the item outbox table is never queried.
+"""
 
 
 def use_items(using: str | None) -> None:
@@ -53,7 +59,8 @@ def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
     and the age of the oldest one in seconds as ``age``.
     """
     check_alias(using)
-    if not _is_supported(connections[using]):  # its changes bypass the outbox
+    # Changes on an unsupported database bypass the outbox.
+    if not _is_supported(connections[using]):
         return Backlog(0, 0.0)
     return total_backlog(used_outboxes(using))
 
@@ -144,7 +151,9 @@ def flush_set(set_name: str, using: str | None, prefix: str) -> None:
     """Relay the committed changes of the set's timers whose names start with ``prefix``."""
     for alias in outbox_databases(using):
         flush = partial(_flush_set, set_name, alias, prefix)
-        if is_in_real_transaction(connections[alias]):  # its own rows may still be rolled back
+        # Flush from another thread, which has its own connection.  This connection would also see
+        # the open transaction's rows, which may still be rolled back.
+        if is_in_real_transaction(connections[alias]):
             with ThreadPoolExecutor(1) as thread:
                 thread.submit(call_and_clean_up, flush).result()
         else:
@@ -158,16 +167,21 @@ def _flush_set(set_name: str, alias: str, prefix: str) -> None:
 
 
 def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
-    """Return the access to a database's outbox, or None to make the change without it."""
+    """Return the level of access to a database's outbox, or None if it should be ignored.
+
+    Raises Unavailable if a database that may have an outbox does not respond, unless
+    ``is_committed`` says that the caller's transaction has already committed.
+    """
     outbox = _outbox_of(set_name, alias)
     may_have_outbox = _has_outbox.get(outbox, True)
     seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
         access = call_in_thread(alias, partial(_read_access, outbox, alias), seconds)
-    except Exception as error:  # also in a test without databases
+    # This includes Django's error for a query in a test that allows no databases.
+    except Exception as error:
         if isinstance(error, NoAnswer) and not may_have_outbox:
             return None
-        # After a commit, an error would lose the change.
+        # Once the transaction has committed, raising would lose the change, so only warn then.
         if isinstance(error, NoAnswer) and not is_committed:
             raise Unavailable(
                 f"the database {alias!r} does not answer, and its outbox may have an earlier "
@@ -178,7 +192,9 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
             f"database {alias!r}, which cannot be read: {type(error).__name__}"
         )
         return None
-    # A read-only database is a replica, unless this is a failover of one that takes writes.
+    # A read-only database is normally a replica, which can be ignored.  But if it was writable
+    # before (or is the default database and has not been checked yet), assume that it is a primary
+    # in the middle of a failover, whose outbox may still have rows.
     is_failover = access is Access.READ_ONLY and _has_outbox.get(outbox, alias == DEFAULT_DB_ALIAS)
     _has_outbox[outbox] = access is Access.WRITABLE or is_failover
     return access if _has_outbox[outbox] else None
@@ -188,18 +204,19 @@ def _read_access(outbox: Outbox, alias: str) -> Access:
     if connections[alias].connection is not None:
         try:
             return outbox.access()
-        except Error:  # the connection may be older than a restart
+        # The connection may be stale after a database restart, so retry with a new one.
+        except Error:
             connections[alias].close()
     return outbox.access()
 
 
 def outbox_databases(using: str | None) -> list[str]:
-    """Return the databases whose outbox can have changes of a set with this ``using``."""
+    """Return the databases whose outbox can hold changes for a set declared with ``using``."""
     return [each for each in _databases() if using in (None, each)]
 
 
 def used_databases() -> list[str]:
-    """Return those databases with an outbox that the project is known to use for jobs."""
+    """Return the databases that have an outbox and are known to be used by the project's jobs."""
     used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *_item_databases}
     return [each for each in _databases() if each in used]
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from uring.client.sync.facade import JobResult
 
 Caller: TypeAlias = Callable[..., Any]
-"""Takes a function of the project and its arguments, and returns the function's result."""
+"""A wrapper that is called as ``caller(function, *arguments)`` and returns the result."""
 
 
 @frozen(kw_only=True)
@@ -63,7 +63,8 @@ class Job:
     ) -> Schedule | Timers:
         """Start claiming this job's runs in this process, and pass each run to ``call``.
 
-        ``caller`` calls those functions in the job's options that may use the ORM.
+        :param caller: Wraps the calls of a ``rate_limit`` function in the job's options, which may
+            use the ORM.
         """
         raise NotImplementedError
 
@@ -87,7 +88,9 @@ class Job:
         try:
             return job.call_once(partial(self._call_in_transaction, run, is_committed))
         except Exception as error:
-            if is_committed.is_set() and not is_local:  # a retry would call no hook again
+            # The transaction has committed, so the error came from an on_commit hook.  Give up,
+            # because a retry would skip the job and would not run its hooks again.
+            if is_committed.is_set() and not is_local:
                 cause = error.__cause__ if isinstance(error, RolledBack) else error
                 raise GiveUp(f"an on_commit hook raised {describe_error(cause)}") from cause
             raise

@@ -97,7 +97,9 @@ def run_job(
     )
     if isinstance(job, ScheduledJob):
         run = job.schedule().local_run(due)
-        if due is None:  # the time may be frozen
+        # The run's ID derives from its due time.  If the test has frozen the clock, a second call
+        # would get the same ID and be skipped as a duplicate, so use a random ID.
+        if due is None:
             run._core.id = os.urandom(16).hex()
     elif isinstance(job, Handler) and timer is not None:
         if data is _STORED:

@@ -63,7 +63,7 @@ class TimerSet(Generic[Data]):
 
     def _for_client(self, options: TimerArguments[Data]) -> TimerArguments[Data]:
         if not isinstance(options, Mapping):
-            return options  # the client refuses it
+            return options  # Let the client reject the invalid value.
         at = as_aware(options.get("at"))
         data = self._as_data(options.get("data"))
         return {"zone": settings.TIME_ZONE or "UTC", **options, "at": at, "data": data}
@@ -110,8 +110,8 @@ class TimerSet(Generic[Data]):
     def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
-        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
-        It takes effect immediately, and includes committed timers that are still in the outbox.
+        Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
+        takes effect immediately, and includes committed timers that are still in the outbox.
 
         :param concurrency_key: If given, only timers with this key are deleted.
         """
@@ -252,11 +252,13 @@ class Handler(Job):
 
     def check(self) -> None:
         super().check()
-        _ = self.timer_set._timers  # the client checks the arguments of the set
+        # Creating the client's Timers object validates the set's arguments.
+        _ = self.timer_set._timers
         check_handler_options(self.options)
 
     def work(self, run: Run) -> Any:
-        # An atomic job checks its own database in its transaction.
+        # Skip the run if an outbox holds its cancellation.  An atomic job checks its own database
+        # later, inside its transaction, so only the other databases are checked here.
         own = self.using if self.atomic else None
         databases = [each for each in outbox_databases(self.timer_set.using) if each != own]
         readers = [_outbox_reader(using) for using in databases]

@@ -14,11 +14,11 @@ from uring.integrations.django.lazy_client import client
 
 
 def instrument_client() -> None:
-    """Raises ImproperlyConfigured if an SDK is not installed."""
+    """Instrument the client, or raise ImproperlyConfigured if a listed SDK is not installed."""
     try:
         sdks = read_setting().get("INSTRUMENT", ())
     except ImproperlyConfigured:
-        return  # the system checks and the client's first call report it
+        return  # Invalid settings are reported by the system checks and by the client's first call.
     for sdk in sdks:
         try:
             module = import_module(f"uring.integrations.{sdk}")

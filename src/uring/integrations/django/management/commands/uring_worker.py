@@ -70,7 +70,10 @@ class Command(BaseCommand):
             raise SystemExit(INTERRUPTED) from None
 
     def _check_tables(self) -> None:
-        """Report a missing migration now, but outlast a database that is still starting."""
+        """Fail at startup if a migration is missing, but only warn if a database is down.
+
+        The database may still be starting, and the worker can wait for it.
+        """
         needed = {(job.using, Fence._meta.db_table) for job in jobs if job.atomic}
         needed |= {
             (each.using, ItemOutbox._meta.db_table)
@@ -105,11 +108,13 @@ class Command(BaseCommand):
         def monitor() -> None:
             while not is_stopping.wait(_LOOK_SECONDS):
                 report_health()
-                # Otherwise the other jobs would continue, and a supervisor would notice nothing.
+                # If an error has stopped one schedule or handler, stop the whole worker.  Otherwise
+                # the process would keep running, and its supervisor would not notice the failure.
                 if not all(core_of(each)._is_running for each in started):
                     stop()
 
-        # The first job may be running before run_schedules() handles the signal.
+        # Handle SIGTERM from the start, because the first job may already be running before
+        # run_schedules() installs its own handler.
         with context.runtime.stopped_by_sigterm(stop):
             for job in jobs:
                 started.append(job.start(job.work))
@@ -140,13 +145,14 @@ def _health_port(host: str, port: int | None) -> Iterator[None]:
 
 @contextmanager
 def _health_file(path: Path | None) -> Iterator[Callable[[], None]]:
-    """Return a function that updates the file for a container's probe."""
+    """Yield a function that touches the file if the worker is healthy, or else deletes it."""
     if path is None:
         yield lambda: None
         return
 
     def report() -> None:
-        with suppress(OSError):  # the probe fails, which is the right outcome
+        # If the file cannot be touched, the probe fails, which is the right outcome.
+        with suppress(OSError):
             if worker_health(context, client.health):
                 path.touch()
             else:
