@@ -23,7 +23,7 @@ class BaseScheduler(beat.Scheduler):
         self._configuration = configure(app)
         self._delayed: DelayedSender | None = None
         self._error: Exception | None = None
-        """The error of the last ``apply_async``, which ``apply_entry`` only logs."""
+        """The last exception from ``apply_async``, kept because ``apply_entry`` only logs it."""
         super().__init__(app, *args, **options)
 
     def tick(self, *args: Any, **options: Any) -> float:
@@ -63,7 +63,10 @@ class BaseScheduler(beat.Scheduler):
             raise
 
     def _send(self, entry: beat.ScheduleEntry) -> None:
-        """Send a task through Celery's ``apply_entry``, which Sentry wraps.  Raise if it fails."""
+        """Send the entry's task, and raise if that fails.
+
+        This goes through Celery's ``apply_entry``, because Sentry instruments that method.
+        """
         self._error = None
         try:
             self.apply_entry(entry, producer=self._connect())
@@ -81,5 +84,5 @@ class BaseScheduler(beat.Scheduler):
     def _disconnect(self) -> None:
         vars(self).pop("producer", None)
         if (connection := vars(self).pop("connection", None)) is not None:
-            with suppress(Exception):  # each transport has its own errors
+            with suppress(Exception):  # Each broker transport raises its own exception types.
                 connection.release()

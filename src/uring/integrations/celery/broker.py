@@ -9,19 +9,25 @@ from typing import Any
 from celery.beat import SchedulingError
 
 _OUTAGES = {"OperationalError", "InterfaceError", "ConnectionError", "TimeoutError"}
-"""Kombu, Redis and each database driver have their own classes with these names."""
+"""The names of exception classes that indicate an outage.
+
+They are matched by name, because Kombu, Redis and each database driver define their own.
+"""
 _REFUSALS = {"EncodeError", "SerializerNotInstalled", "UndefinedQueueException"}
-"""Kombu's errors for a message that can never be sent.  Only its SQS transport has the last."""
+"""The names of Kombu's errors for a message that can never be sent.
+
+They are matched by name, because only the SQS transport defines UndefinedQueueException.
+"""
 _PREPARATION = {
     ("celery.app.routes", "route"),
     ("celery.app.amqp", "as_task_v1"),
     ("celery.app.amqp", "as_task_v2"),
     ("kombu.messaging", "_prepare"),
 }
-"""The functions that route, build and encode a message, each with its module."""
+"""The (module, function) pairs that route, build and encode a message before it is sent."""
 _BACKENDS = ("celery.backends.", "django_celery_results.")
 _OPTION_READERS = ("celery.app.", "celery.utils.", "dateutil.", "kombu.messaging", "kombu.entity")
-"""The modules that read a task's options, and do no input or output themselves."""
+"""Prefixes of the modules that parse a task's options, and do no I/O themselves."""
 
 
 def connect_once(connection: Any) -> None:
@@ -37,8 +43,8 @@ def is_refusal(error: BaseException) -> bool:
     """Return whether the task or its arguments caused ``error``, so that a retry is pointless.
 
     Broker transports can raise any type of exception, and so can libraries such as celery-once.
-    This function therefore mostly looks at where the error was raised.  Beat's own errors are no
-    refusals unless ``apply_async`` has raised them.
+    This function therefore mostly looks at where the error was raised.  Only a SchedulingError, in
+    which beat wraps the errors from a task's ``apply_async``, can count as a refusal.
     """
     cause = error.__context__
     return isinstance(error, SchedulingError) and cause is not None and is_caused_by_task(cause)
@@ -46,7 +52,8 @@ def is_refusal(error: BaseException) -> bool:
 
 def is_caused_by_task(error: BaseException) -> bool:
     """Like :func:`is_refusal`, for an error that a task's or signature's ``apply_async`` raised."""
-    # A task's own apply_async may have wrapped the error of the broker.
+    # Check the whole exception chain, because a task's custom apply_async may have wrapped the
+    # broker's error in its own.
     chain = list(_with_contexts(error))
     kinds = {kind.__name__ for each in chain for kind in type(each).__mro__}
     if kinds & _REFUSALS:
@@ -61,12 +68,17 @@ def _with_contexts(error: BaseException | None) -> Iterator[BaseException]:
 
 
 def _arose_in_publishing(error: BaseException) -> bool:
-    """Celery's ``send_task`` first routes and builds the message, which involves no broker."""
+    """Return whether the traceback shows that ``error`` came from the broker or result backend.
+
+    Celery's ``send_task`` routes and builds the message before it publishes it.  An error in those
+    first steps is the task's fault, because they do not involve the broker.
+    """
     places = [
         (frame.f_globals.get("__name__", ""), frame.f_code.co_name)
         for frame, _ in walk_tb(error.__traceback__)
     ]
-    if any(module.startswith(_BACKENDS) for module, _ in places):  # groups and chords write there
+    # Sending a group or a chord also writes to the result backend.
+    if any(module.startswith(_BACKENDS) for module, _ in places):
         return not isinstance(error, NotImplementedError)
     if all(function != "send_task" for _, function in places):
         return False

@@ -52,7 +52,11 @@ class DelayedSender:
         self._thread.start()
 
     def supervise(self) -> None:
-        """Stop reporting an outage once its tasks were cancelled, or sent by another beat."""
+        """Clear the reported outage if no send has failed for twice the maximum retry delay.
+
+        A failing task would have been retried by then, so it must have been cancelled, or sent by
+        another beat.
+        """
         if time.monotonic() > self._failed_at + 2 * BACKOFF_SECONDS[1]:
             self._outage.resolve()
 
@@ -95,11 +99,12 @@ class DelayedSender:
             log.warning("beat: Cannot relay the outbox of timers: %s", describe_error(error))
 
     def _send(self, run: Run) -> None:
-        self._app.set_current()  # for this thread
+        self._app.set_current()  # Celery's current app is thread-local.
         close_old_connections()
         try:
             signature = decode(self._app, run.data)
-            check_arguments(signature)  # before any member of a group is sent
+            # Check all arguments first, so that a group is not sent only in part.
+            check_arguments(signature)
         except Exception as error:
             raise GiveUp(describe_error(error)) from error
         log.info("Scheduler: Sending delayed task %s (%s)", run.timer, signature["task"])

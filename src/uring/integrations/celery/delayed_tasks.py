@@ -35,7 +35,7 @@ T = TypeVar("T")
 
 log = logging.getLogger("uring.celery")
 _configurations = WeakKeyDictionary[Any, Configuration]()
-"""By application, so that its calls share a client."""
+"""The cached configuration for each Celery app, so that the app's calls share one client."""
 
 
 def send_later(
@@ -104,7 +104,10 @@ def cancel_later(app: Celery[Any], name: str, *, using: str | None = None) -> bo
 
 
 def _unwrapped(app: Any) -> Celery[Any]:
-    """``current_app`` is a proxy, which can stand for another application at the next call."""
+    """Return the real app behind ``app``, which may be the ``current_app`` proxy.
+
+    The proxy can point to a different app later, so it cannot be stored or used as a cache key.
+    """
     unwrapped: Celery[Any] = app._get_current_object() if isinstance(app, Proxy) else app
     return unwrapped
 
@@ -129,7 +132,12 @@ def _change(
     change: Callable[[Timers | TimerSet], T],
     **arguments: Any,
 ) -> T | None:
-    """Apply ``change`` now, or with the open transaction.  ``arguments`` are checked before."""
+    """Call ``change`` with the timer set for delayed tasks, respecting Django's transaction.
+
+    If a transaction is open, the change takes effect on commit.  If it cannot use the outbox and
+    must be deferred, ``arguments`` are validated first, so that errors are raised before the
+    commit.
+    """
     if can_use_django_client(app, _configuration(app).client):
         from uring.integrations.django import timers
 

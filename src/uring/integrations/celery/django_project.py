@@ -43,7 +43,11 @@ def warn_of_database_entries(scheduled: Collection[str], stopped: Event) -> None
 
 
 def _ignored_entries(scheduled: Collection[str]) -> str:
-    """Describe the rows that the DatabaseScheduler would treat differently."""
+    """Describe the django-celery-beat rows that ``-S uring`` does not honour.
+
+    These are enabled rows that are missing from ``beat_schedule``, and disabled rows that are in
+    it.
+    """
     from django.apps import apps
     from django.db import Error, connections
 
@@ -54,7 +58,8 @@ def _ignored_entries(scheduled: Collection[str]) -> str:
         return f"Its entries cannot be read: {error}"
     finally:
         connections.close_all()
-    # The DatabaseScheduler adds the cleanup even for result backends that need none.
+    # Never warn about celery.backend_cleanup.  The DatabaseScheduler adds that row even if the
+    # result backend needs no cleanup.
     known = {*scheduled, "celery.backend_cleanup"}
     unsent = [name for name, is_enabled in rows if is_enabled and name not in known]
     disabled = [name for name, is_enabled in rows if not is_enabled and name in scheduled]

@@ -20,11 +20,11 @@ class _Registration(NamedTuple):
     app: Celery[Any]
     timers: Timers
     node: object
-    """The client's configuration, which is replaced for each test's node."""
+    """The client's configuration object.  It identifies the test node, as each has its own."""
 
 
 _registered: dict[str, _Registration] = {}
-"""By the name of the set of timers."""
+"""The apps whose delayed tasks ``advance()`` runs, keyed by the name of their timer set."""
 
 
 def run_task(app: Celery[Any], data: Any) -> None:

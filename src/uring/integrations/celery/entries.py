@@ -43,7 +43,8 @@ def timetable_of(entry: ScheduleEntry) -> Timetable:
         text = f"every {schedule.seconds:g} s, relative"
     elif type(schedule) is schedules.crontab:
         text = repr(schedule).removeprefix("<crontab: ").rpartition(" (")[0]
-    elif type(schedule).__repr__ is object.__repr__:  # which has the address of the object
+    # The default repr contains the object's memory address, which differs between processes.
+    elif type(schedule).__repr__ is object.__repr__:
         text = type(schedule).__qualname__
     else:
         text = repr(schedule)
@@ -72,7 +73,7 @@ def follow_state(entry: ScheduleEntry, state: State) -> None:
     if last_run_ms(entry) != state.begun:
         time = from_ms(state.begun)
         zone = entry.default_now().tzinfo
-        # Celery takes a time without a zone for UTC.
+        # Celery interprets a naive datetime as UTC.
         entry.last_run_at = time.replace(tzinfo=None) if zone is None else time.astimezone(zone)
 
 

@@ -1,4 +1,4 @@
-"""Reports the entries for which a beat makes no progress."""
+"""Reports the entries that beat fails to send or store as a health problem."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ def subject(configuration: Configuration) -> str:
 
 
 class EntryProblems:
-    """One problem for any number of entries, because thousands can fail for the same reason.
+    """Combines the errors of all failing entries into a single health problem.
+
+    Thousands of entries can fail for the same reason, so only the first error and a count are
+    shown.
 
     :param failure: What beat fails to do with an entry, such as "cannot send the periodic task".
     """

@@ -11,10 +11,11 @@ from celery import Celery
 
 
 class ReentrantProducers:
-    """Wraps an application's ``producer_or_acquire``, for the threads that are in :meth:`hold`.
+    """Wraps an app's ``producer_or_acquire`` to reuse the thread's producer from :meth:`hold`.
 
-    Chains and chords ignore the producer that they are given, and acquire another.  They would wait
-    forever once each producer in the pool is held by a thread that needs a second one.
+    Chains and chords ignore the producer that they are given, and acquire another one from the
+    pool.  Without this wrapper, they would deadlock once every producer in the pool is held by a
+    thread that is waiting for a second one.
     """
 
     def __init__(self, acquire: Any) -> None:

@@ -43,7 +43,8 @@ class Scheduler(BaseScheduler):
         return f"    . uring schedules -> {self._configuration.prefix}*"
 
     def setup_schedule(self) -> None:
-        # In the order of the base class, the merge would remove celery.backend_cleanup again.
+        # The base class does these steps in the opposite order, in which the merge removes the
+        # default entry celery.backend_cleanup again.
         self.merge_inplace(self.app.conf.beat_schedule)
         self.install_default_entries(self.schedule)
 
@@ -71,7 +72,8 @@ class Scheduler(BaseScheduler):
     def sync(self) -> None:
         """Touch Celery's schedule file, because many liveness probes check its age."""
         if self._schedule_file:
-            with suppress(OSError):  # uring does not need the file, so the disk may be read-only
+            # Uring does not need the file, so a read-only file system is not an error.
+            with suppress(OSError):
                 Path(self._schedule_file).touch()
 
     def is_due(self, entry: beat.ScheduleEntry) -> Any:
@@ -84,9 +86,13 @@ class Scheduler(BaseScheduler):
 
     @contextmanager
     def _connected(self) -> Iterator[None]:
-        """Connect early, so that a beat can take over immediately."""
-        self.app.set_current()  # for this thread
-        stopped = Event()  # a database that hangs must not delay the tasks, hence another thread
+        """Set up the scheduler's thread, and keep a broker connection open while it runs.
+
+        Connecting before the first task is due lets this beat take over from another without delay.
+        """
+        self.app.set_current()  # Celery's current app is thread-local.
+        # Check the database in another thread, so that a hanging database cannot delay tasks.
+        stopped = Event()
         Thread(target=warn_of_database_entries, args=(self.schedule, stopped), daemon=True).start()
         try:
             self._connect()

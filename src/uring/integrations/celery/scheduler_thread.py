@@ -28,7 +28,8 @@ class Ticker:
     """A thread that calls ``tick`` on request, and stays inside ``context`` until it is stopped."""
 
     def __init__(self, tick: Callable[[], float], context: AbstractContextManager[None]) -> None:
-        # A signal handler can use a SimpleQueue, even if it has interrupted a call of it.
+        # SimpleQueue is reentrant, so Celery's signal handler can call stop() even if it has
+        # interrupted another operation on the queue.
         self._requests = SimpleQueue[bool]()
         self._results = SimpleQueue[float | BaseException]()
         self._is_busy = False

@@ -23,8 +23,9 @@ from uring.integrations.celery.entry_problems import EntryProblems
 from uring.utils.runtime.threaded import run
 
 POLL = timedelta(seconds=0.2)
-"""How often beat checks its local copy of the schedules.  Beat has to poll, because a watch cannot
-wake it up.
+"""How often beat checks its local copy of the schedules.
+
+Beat has to poll, because a watch event cannot interrupt its sleep between ticks.
 """
 EARLY = timedelta(seconds=0.01)
 """How long before its due time an entry is checked, matching Celery's own scheduler."""
@@ -41,7 +42,7 @@ log = logging.getLogger("celery.beat")
 
 
 class _Plan(NamedTuple):
-    """The time at which an entry needs attention, as long as its keys stay as they are."""
+    """When to process an entry next.  The plan is valid only while ``stored`` is unchanged."""
 
     stored: Stored
     at: datetime
@@ -65,17 +66,17 @@ class Sender:
         self._prefix = prefix
         self._ttl = timedelta(seconds=ttl)
         self._offered: list[tuple[int, int]] | None = None
-        """The identities of the entries and of their schedules."""
+        """The ``id()`` of each published entry and its schedule, used to detect changes."""
         self._entries: dict[str, ScheduleEntry] = {}
         self._timetables: dict[str, Timetable] = {}
         self._plans: dict[str, _Plan] = {}
         self._backoff: dict[str, float] = {}
-        """The seconds until the next question, for the entries whose ``is_due`` has raised."""
+        """The current retry delay in seconds for each entry whose ``is_due`` raised an error."""
         self._has_failed = False
-        """Whether the last sending of this beat has failed."""
+        """Whether this beat's most recent attempt to send a task failed."""
 
     def tick(self) -> float:
-        """Process each entry that needs attention, and return the seconds until the next tick."""
+        """Process each entry whose planned time has come, and return the seconds to sleep."""
         self._offer()
         wake_at = self._now() + POLL
         for name in self._wait(self._schedules.own()):
@@ -96,7 +97,10 @@ class Sender:
         return self._scheduler.app.now().astimezone(UTC)
 
     def _offer(self) -> None:
-        """Publish the entries, which the application can change while beat runs."""
+        """Publish this beat's entries to the cluster if they have changed.
+
+        The application can add or replace entries while beat is running.
+        """
         present = list(self._scheduler.schedule.values())
         offered = [(id(each), id(each.schedule)) for each in present]
         if offered != self._offered:
@@ -119,27 +123,40 @@ class Sender:
         return plan
 
     def _time_to_act(self, name: str, stored: Stored, is_first_look: bool) -> datetime:
-        """Waits count from now, because the clocks of the beats may differ."""
+        """Return when this beat should next process the entry, given its stored state.
+
+        Timeouts and retry delays are measured from now rather than from the stored timestamps,
+        because those may come from another beat whose clock differs.
+        """
         state = stored.state
         now = self._now()
         if state is None or not self._is_adopted(name, state):
             return now
-        entries.follow_state(self._entries[name], state)  # also for the case that it is deleted
+        # Keep the entry up to date, because the state is recreated from it if it gets deleted.
+        entries.follow_state(self._entries[name], state)
         current = state.current
         if current is None:
-            self._resolve_unless_failing(name, state)  # another beat may have sent the task
-            # The stored time may come from another version of the program.
+            # Clear this beat's error for the entry, since another beat may have sent the task.
+            self._resolve_unless_failing(name, state)
+            # When first seeing an entry, call is_due immediately.  The stored due time may have
+            # been computed by another version of the application.
             is_urgent = is_first_look or state.requested is not None
             return now if is_urgent else self._next_question(name, from_ms(state.next) - EARLY)
         if state.pending is None:
             return NEVER
-        if current.ended is None:  # a beat is sending, hangs, or has died
+        # Another attempt is unfinished.  If it still holds its claim, give it ``ttl`` to finish
+        # before assuming that it hangs.  Otherwise, its beat has died, so retry now.
+        if current.ended is None:
             return now + self._ttl if stored.claim else now
         pause = timedelta(milliseconds=state.pending - current.ended)
         return now + pause + self._has_failed * HANDICAP
 
     def _next_question(self, name: str, planned: datetime) -> datetime:
-        """Older versions of Celery misjudge a crontab's delay across a change of the clocks."""
+        """Return when to call ``is_due`` next: at ``planned``, or sooner for a crontab.
+
+        Older versions of Celery miscalculate a crontab's delay across a daylight saving time
+        change, so crontabs are rechecked at least every ``max_interval`` seconds.
+        """
         if not isinstance(self._entries[name].schedule, crontab):
             return planned
         seconds = self._scheduler.max_interval or DEFAULT_MAX_INTERVAL
@@ -166,7 +183,9 @@ class Sender:
             adopted = evolve(state, timetable=timetable, next=now, former=(), external=True)
             self._wait(self._schedules.change(name, stored, adopted))
         elif (current := state.current) is not None:
-            if current.ended is not None:  # this task also stands for the times missed meanwhile
+            # This is a retry of a failed send.  Advance the schedule first, so that this one task
+            # also covers any due times that have passed in the meantime.
+            if current.ended is not None:
                 state = self._ask(name, stored, state)[1]
             self._send(name, stored, state, current.due, current.attempt + 1)
         elif state.requested is not None:
@@ -179,7 +198,10 @@ class Sender:
                 self._wait(self._schedules.change(name, stored, asked))
 
     def _ask(self, name: str, stored: Stored, state: State) -> tuple[bool, State]:
-        """Return whether an entry is due, and its state after that answer.  Plan to ask again."""
+        """Call the entry's ``is_due``, and return its verdict and the updated state.
+
+        If the entry is not due, or ``is_due`` raises, this also plans the next check.
+        """
         entry = self._entries[name]
         default = self._scheduler.max_interval or DEFAULT_MAX_INTERVAL
         try:
@@ -227,7 +249,8 @@ class Sender:
             self._send_task(type(entry)(**{**vars(entry), "options": options}))
         except Exception as failure:
             error = describe_error(failure)
-            if is_refusal(failure):  # Celery has logged it
+            # A retry would fail the same way.  Celery has already logged the error.
+            if is_refusal(failure):
                 return error, False
             text = "beat: Cannot send %s, and will try again: %s"
             log.error(text, entry.name, error, exc_info=attempt.attempt == 1)

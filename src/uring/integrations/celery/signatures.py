@@ -17,7 +17,7 @@ log = logging.getLogger("uring.celery")
 
 
 def encode(signature: Signature[Any]) -> dict[str, Any]:
-    """Return the data of the timer, in which each task has its ID."""
+    """Return the timer data that stores ``signature``, with an ID assigned to each task."""
     try:
         copy = signature.app.signature(loads(dumps(signature)))
     except (TypeError, ValueError) as error:
@@ -35,19 +35,24 @@ def decode(app: Celery[Any], data: Any) -> Signature[Any]:
 
 
 def check_arguments(signature: Signature[Any]) -> None:
-    """Raise TypeError if Celery would refuse the arguments of a task that it sends first."""
+    """Raise TypeError if a task in ``signature`` would reject its arguments when it is sent.
+
+    Tasks that later receive extra arguments, such as a previous task's result, are not checked.
+    """
     for each in _tasks(signature, only_first=True):
         task: Any = signature.app.tasks.get(each["task"])
         if task is None or not task.typing or not hasattr(task, "__header__"):
             continue
-        if task.__class__.apply_async is Task.apply_async:  # its own may add arguments
+        # Skip tasks that override apply_async, because it may add arguments.
+        if task.__class__.apply_async is Task.apply_async:
             task.__header__(*each.args, **each.kwargs)
 
 
 def _tasks(signature: Any, only_first: bool = False) -> Iterator[Any]:
-    """Yield the signatures of the single tasks in a canvas, in any order.
+    """Yield the signature of each individual task in a chain, group or chord, in any order.
 
-    :param only_first: Skip the tasks that get more arguments, from their canvas or a previous task.
+    :param only_first: If True, skip the tasks that receive extra arguments from the enclosing
+        canvas or from a previous task.
     """
     kind = signature["subtask_type"]
     if not kind:
@@ -85,7 +90,10 @@ def _warn_of_changed_arguments(signature: Signature[Any]) -> None:
 
 
 def _is_same(given: Any, decoded: Any) -> bool:
-    """Compare the types too, because an enum or a named tuple equals its plain counterpart."""
+    """Return whether two values are equal and have the same types, recursively.
+
+    ``==`` is not enough, because an enum member or a named tuple can equal its plain counterpart.
+    """
     if type(given) is not type(decoded):
         return False
     if isinstance(given, dict):

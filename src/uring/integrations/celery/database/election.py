@@ -27,7 +27,10 @@ CHECK_SECONDS = 0.5
 """How often the main thread checks whether the active beat is hanging."""
 RETRY_SECONDS = 1.0
 RECOVERY_SECONDS = 3.0
-"""A beat has recovered after this long without a failure.  It may fail only once it is elected."""
+"""How long a beat must go without a failure before its health problem is cleared.
+
+The delay is needed because some failures occur only after the beat has been elected again.
+"""
 
 log = logging.getLogger("celery.beat")
 
@@ -56,14 +59,19 @@ class Term:
 
     def begin(self) -> None:
         self._heartbeat.start(lambda _: None)
-        Thread(target=self._announce, daemon=True).start()  # which must not delay the first tasks
+        # Trigger the first heartbeat in another thread, so that it does not delay the first tasks.
+        Thread(target=self._announce, daemon=True).start()
 
     def _announce(self) -> None:
-        with suppress(UringError, CancelledError):  # the next heartbeat does it too
+        # If this fails, the next regular heartbeat shows that this beat is active.
+        with suppress(UringError, CancelledError):
             self._heartbeat.trigger()
 
     def note_progress(self, expected_seconds: float = 0) -> None:
-        """Begin a step.  The beat hangs if the step takes ``uring_ttl`` longer than expected."""
+        """Reset the watchdog before a step that should take about ``expected_seconds``.
+
+        The beat counts as hanging if the step overruns that time by more than ``uring_ttl``.
+        """
         self._progress_at = time.monotonic() + expected_seconds
 
     def continues(self) -> bool:
@@ -122,7 +130,8 @@ class Candidate:
             raise self._fatal
         if (term := self._term) is not None and term.hangs:
             log.error("beat: Resigning, because this beat has made no progress within uring_ttl")
-            # Celery's signal handler uses the client, so it must not interrupt a call of it.
+            # Resign in another thread.  Celery's signal handler runs in this thread and uses the
+            # client, so it must not be able to interrupt a client call here.
             Thread(target=term.end, daemon=True).start()
             while self._term is term:
                 self._stall.report("has resigned, because the database, the broker or a task hangs")
@@ -187,6 +196,10 @@ class Candidate:
 
 
 def _check_clock(clock: JobClock) -> None:
-    """A ``last_run_at`` in the future would also stop the tasks of the other beats."""
+    """Raise if this machine's clock is ahead of the cluster's.
+
+    Such a beat would store a ``last_run_at`` in the future, which would also keep the other beats
+    from sending the task.
+    """
     if process_loop().call(clock.is_wrong):
         raise RuntimeError("this machine's clock is ahead of the cluster's")

@@ -15,13 +15,13 @@ from uring.integrations.celery.database.rows import install
 from uring.integrations.celery.entry_problems import EntryProblems
 
 _TRANSIENT = (db.OperationalError, db.InterfaceError, db.InternalError)
-"""The database is locked, unreachable or read-only."""
+"""The errors that are worth retrying: the database is locked, unreachable or read-only."""
 
 log = logging.getLogger("celery.beat")
 
 
 class Installer:
-    """Installs entries immediately, or in the background as soon as the database allows it."""
+    """Writes entries to the database, and retries in the background while it is unavailable."""
 
     def __init__(self, scheduler: Any, configuration: Configuration) -> None:
         self._scheduler = scheduler
@@ -46,7 +46,7 @@ class Installer:
         self._invalid.keep_only(())
 
     def _retry(self) -> None:
-        self._scheduler.app.set_current()  # for this thread
+        self._scheduler.app.set_current()  # Celery's current app is thread-local.
         while self._waiting and not self._stopped.wait(RETRY_SECONDS):
             with self._lock:
                 self._install_waiting()

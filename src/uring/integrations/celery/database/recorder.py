@@ -21,11 +21,15 @@ from uring.integrations.celery.entry_problems import EntryProblems
 
 REMEMBERED_MAX = 1000
 RETRY_SHARE = 0.1
-"""The largest share of its time that beat spends on retries that fail."""
+"""The maximum fraction of beat's time that is spent on failing retries of row updates."""
 
 
 class Recorder:
-    """Knows the runs that the rows lack, so that a locked row neither stops nor repeats a task."""
+    """Records each sent task in its PeriodicTask row, and retries the writes that fail.
+
+    Until a write succeeds, the run is remembered in memory and in the cluster.  A locked row
+    therefore neither stops its task from being sent, nor causes a duplicate.
+    """
 
     def __init__(self, app: Celery[Any], model: Any, configuration: Configuration) -> None:
         self._app = app
@@ -34,16 +38,23 @@ class Recorder:
         self._sent_key = SENT + configuration.prefix
         self._run_keys = UNRECORDED + configuration.prefix
         self._sent: dict[str, datetime] = {}
-        """The latest tasks by ID.  Their rows may lose them by a stale ``save()``."""
+        """When each recent task was sent, by task ID.
+
+        If other code saves a stale copy of a row, the row forgets its last run.  This mapping keeps
+        that task from being sent again.
+        """
         self._unrecorded: dict[str, LastRun] = {}
-        """By the row's primary key.  The cluster has a copy, for the next active beat."""
+        """The runs that have not been written to their rows yet, by the row's primary key.
+
+        They are also stored in the cluster, so that the next active beat can finish recording them.
+        """
         self._retry_at = 0.0
         self.problems = EntryProblems(
             configuration, "cannot update the row with the ID", grace=configuration.ttl
         )
 
     def take_over(self) -> None:
-        """Read what the previous active beat could not record."""
+        """Load the runs that the previous active beat could not write to the database."""
         self._sent |= decode(dict[str, datetime], self._client.get(self._sent_key) or "") or {}
         self._unrecorded = {
             pk: run
@@ -67,14 +78,15 @@ class Recorder:
         following = entry.after(run)
         if not self._write(pk, partial(following.save_run, run)):
             self._unrecorded[pk] = run
-            with suppress(UringError):  # then the next beat sends a duplicate
+            # If the cluster is unavailable too, the next active beat may send a duplicate task.
+            with suppress(UringError):
                 self._client.put(self._run_keys + pk, run.encode())
-                # A beat of 0.5 reads only this key.
+                # Beats from release 0.5 read only this key.
                 self._client.put(self._sent_key, msgspec.json.encode({task_id: run.at}).decode())
         return following
 
     def catch_up(self, entry: RowEntry) -> RowEntry:
-        """Return the entry with the run that its row lacks, if any, and retry recording that."""
+        """Apply the entry's unrecorded run, if any, and retry writing it.  Return the entry."""
         pk = str(entry.model.pk)
         run = self._unrecorded.get(pk)
         if run is None or not entry.model.enabled:
@@ -85,7 +97,7 @@ class Recorder:
         return entry
 
     def catch_up_others(self, entries: Iterable[RowEntry]) -> None:
-        """Retry the rows that have no entry, for example because they were disabled or deleted."""
+        """Retry the writes for rows that are not in ``entries``, such as disabled rows."""
         loaded = {str(each.model.pk) for each in entries}
         self.problems.keep_only(loaded | self._unrecorded.keys())
         for pk in self._unrecorded.keys() - loaded:
@@ -111,7 +123,8 @@ class Recorder:
             return False
         self.problems.resolve(pk)
         if pk in self._unrecorded:
-            with suppress(UringError):  # then the write is retried, which changes nothing
+            # If this fails, the run stays unrecorded and is written again, which is harmless.
+            with suppress(UringError):
                 self._client.delete(self._run_keys + pk)
                 del self._unrecorded[pk]
         return True

@@ -17,7 +17,7 @@ from uring.core.recipes.stored_json import Stored
 from uring.integrations.celery.configuration import read_ttl
 
 LOCK_WAIT_MS = 20
-"""How long a write waits for another transaction.  Beat sends nothing meanwhile."""
+"""How long a write waits for a database lock.  Beat cannot send tasks while it waits."""
 
 _TASK_IDS = uuid.UUID("9b1d7c0e-52a4-4f3b-8e67-d0c4a5f1b283")
 _STATE_FIELDS = ("enabled", "last_run_at", "total_run_count", "date_changed")
@@ -35,16 +35,16 @@ class LastRun(Stored, frozen=True):
 
 
 class RowEntry(ModelEntry):
-    """A beat entry that can tell whether its row has changed, and writes only when asked to."""
+    """A beat entry that detects changes to its row, and never saves the row implicitly."""
 
     def __init__(self, model: Any, app: Celery[Any] | None = None) -> None:
-        # This comes first, because the base class replaces a last_run_at of None.
+        # Copy the fields first, because the base class overwrites a last_run_at of None.
         self._stored = {name: getattr(model, name) for name in _STATE_FIELDS}
         self._has_run = model.last_run_at is not None
         self.unsaved_fields: set[str] = set()
-        """Not empty if django-celery-beat has disabled the entry, but its row is still enabled."""
-        # The base class disables a row with save(), which would wait for locks, undo the changes of
-        # others, and bring back a deleted row.
+        """The fields that django-celery-beat tried to save when it disabled the entry, if any."""
+        # Intercept the save() with which the base class disables a row.  That call would wait for
+        # locks, overwrite concurrent changes, and recreate a deleted row.
         model.save = self._defer_save
         super().__init__(model, app)
 
@@ -77,8 +77,9 @@ class RowEntry(ModelEntry):
     def save_disabled(self) -> None:
         with _transaction(self.app, self._row()):
             self.check_current()
-            # Announcing the change would only make this beat reload all rows, and would wait for
-            # every open transaction that has saved any periodic task.
+            # Do not update django-celery-beat's change timestamp.  That would only make this beat
+            # reload all rows, and would block on any open transaction that has saved a periodic
+            # task.
             self.model.no_changes = True
             type(self.model).save(self.model, update_fields=self.unsaved_fields)
         self.unsaved_fields = set()
@@ -92,12 +93,13 @@ class RowEntry(ModelEntry):
 
 def save_run(app: Celery[Any], model: Any, pk: object, run: LastRun) -> dict[str, Any]:
     """Record ``run`` in a row, unless another beat has done so.  Return the new field values."""
-    # As in django-celery-beat's scheduler, a run counts as a change.  Disabling a task clears its
-    # last_run_at, and date_changed then decides when it is due.
+    # Update date_changed too, as django-celery-beat's own scheduler does.  Disabling a task clears
+    # its last_run_at, and date_changed then determines when the task is next due.
     values = {"last_run_at": run.at, "total_run_count": run.count, "date_changed": timezone.now()}
     row = _primary(model).filter(pk=pk)
     with _transaction(app, row):
-        # The count of a one-off task starts over when the task is disabled.
+        # Skip disabled one-off tasks.  Disabling them resets total_run_count, so their rows would
+        # wrongly appear to be missing this run.
         behind = row.filter(total_run_count__lt=run.count).exclude(one_off=True, enabled=False)
         behind.update(**values)
     return values
@@ -122,7 +124,7 @@ def install(scheduler: Any, name: str, fields: Mapping[str, Any]) -> None:
 
 
 def _primary(model: Any) -> Any:
-    """Return all rows, from a database that does not lag."""
+    """Return a manager for ``model`` that uses the primary database, not a lagging replica."""
     return model._default_manager.using(router.db_for_write(model))
 
 
@@ -132,7 +134,8 @@ def _transaction(app: Celery[Any], rows: Any) -> Iterator[None]:
     connection = connections[rows.db]
     with _short_busy_timeout(connection), transaction.atomic(rows.db):
         if connection.vendor == "postgresql":
-            # If this beat is paused, its locks are released by the time that another takes over.
+            # The idle timeout ensures that if this process freezes inside the transaction,
+            # PostgreSQL releases its locks by the time another beat takes over.
             idle_ms = round(read_ttl(app) * 1000)
             with connection.cursor() as cursor:
                 cursor.execute(
@@ -152,7 +155,10 @@ def _lock(rows: Any) -> None:
 
 @contextmanager
 def _short_busy_timeout(connection: Any) -> Iterator[None]:
-    """SQLite has one lock for all writers, and one timeout for the whole connection."""
+    """On SQLite, limit the wait for the write lock to ``LOCK_WAIT_MS`` inside the block.
+
+    SQLite's timeout applies to the whole connection, so the previous value is restored afterwards.
+    """
     if connection.vendor != "sqlite":
         yield
         return

@@ -30,10 +30,13 @@ CONNECTION_SECONDS = 5.0
 RELOAD_SECONDS = 0.05
 """How long to wait before rereading a row that has changed, so that a replica can catch up."""
 FRESH_SECONDS = 1.0
-"""A beat that is elected this soon after loading the rows does not load them again."""
+"""If a beat is elected within this long after loading the rows, it does not reload them."""
 BACKOFF_MAX_SECONDS = 30.0
 ASK_SECONDS = 300.0
-"""How often each entry is asked.  Older versions of Celery misjudge delays across DST changes."""
+"""The maximum interval between calls of an entry's ``is_due``.
+
+Older versions of Celery miscalculate the delay across a daylight saving time change.
+"""
 _OUTAGES = (db.OperationalError, db.InterfaceError)
 
 log = logging.getLogger("celery.beat")
@@ -55,10 +58,14 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         self._invalid_rows: dict[str, Exception] = {}
         """The errors of the rows that the last load skipped, by name."""
         self._backoff: dict[str, float] = {}
-        """The last delay before a retry, for the entries whose send has failed."""
+        """The current retry delay in seconds for each entry whose task could not be sent."""
         self._refused: dict[str, object] = {}
-        """The ``date_changed`` of refused tasks, which are reported until their rows change."""
-        super().__init__(app, *args, **{**options, "lazy": True})  # _prepare sets up the schedule
+        """The row's ``date_changed`` for each task that Celery rejected as invalid, by name.
+
+        The error is reported until the row is changed.
+        """
+        # Lazy=True keeps the base class from setting up the schedule, which _prepare does later.
+        super().__init__(app, *args, **{**options, "lazy": True})
         self._installer = Installer(self, self._configuration)
         self._recorder = Recorder(app, self.Model, self._configuration)
         self._problems = EntryProblems(self._configuration, "cannot send the periodic task")
@@ -128,10 +135,11 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
     def _prepare(self) -> None:
         """Raise unless this beat can reach the database and the broker.
 
-        Like django-celery-beat's scheduler, a beat writes ``beat_schedule`` once, when it starts.
-        At a later election, that would undo everything that was edited or deleted since then.
+        The first successful call also writes ``beat_schedule`` to the database, as
+        django-celery-beat does at startup.  Repeating that before each election would undo any
+        edits and deletions made since.
         """
-        self.app.set_current()  # for this thread
+        self.app.set_current()  # Celery's current app is thread-local.
         try:
             last_change = self.Changes.last_change()
             if not self._is_set_up:
@@ -149,7 +157,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
     # -- the active beat -------------------------------------------------------------------------
 
     def _work(self, term: Term) -> None:
-        self.app.set_current()  # for this thread
+        self.app.set_current()  # Celery's current app is thread-local.
         if time.monotonic() > self._loaded_at + FRESH_SECONDS:
             self._is_stale = True
         try:
@@ -170,7 +178,8 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             if time.monotonic() > close_at:
                 self._close_connections()
                 close_at = time.monotonic() + CONNECTION_SECONDS
-            term.note_progress(expected_seconds=2 * self._load_seconds)  # a slow load is no hang
+            # Allow extra time for loading, so that a large table is not mistaken for a hang.
+            term.note_progress(expected_seconds=2 * self._load_seconds)
             if (loaded := self._load()) is not entries:
                 entries = loaded
                 next_checks = dict.fromkeys(loaded, 0.0)
@@ -182,13 +191,15 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             term.sleep(max(0, min(wait, self.max_interval)))
 
     def _close_connections(self) -> None:
-        if self._recorder.problems:  # after a failover, a connection may lead to a replica
+        # Reconnect if writes are failing.  After a database failover, the old connection may point
+        # to a read-only replica.
+        if self._recorder.problems:
             db.connections.close_all()
         db.close_old_connections()
         db.reset_queries()
 
     def _review(self, term: Term, entries: dict[str, RowEntry]) -> None:
-        """Deal with the rows that a load has left out."""
+        """After a reload, handle the rows that were disabled, deleted or found to be invalid."""
         term.note_progress()
         self._recorder.catch_up_others(entries.values())
         self._backoff = {name: delay for name, delay in self._backoff.items() if name in entries}
@@ -198,14 +209,15 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             self._problems.report(name, error)
 
     def _attend(self, term: Term, entries: dict[str, RowEntry], name: str) -> float:
-        """Send an entry if it is due, and update its row.  Return the seconds until its turn."""
+        """Send the entry's task if it is due, and return the seconds until the next check."""
         term.note_progress()
         entries[name] = self._recorder.catch_up(entries[name])
         try:
             wait = self._send_if_due(term, entries, name)
             if entries[name].unsaved_fields:
                 self._recorder.disable(entries[name])
-        except OutdatedEntry:  # for example, the previous beat has recorded a task late
+        # The row has changed, perhaps because the previous beat recorded a run late.  Reload it.
+        except OutdatedEntry:
             self._is_stale = True
             return RELOAD_SECONDS
         is_behind = self._recorder.is_behind(entries[name])
@@ -229,7 +241,10 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         return wait
 
     def _send_due(self, term: Term, entries: dict[str, RowEntry], name: str, wait: float) -> float:
-        """Send a task and record it.  Return ``wait``, unless the entry needs an earlier turn."""
+        """Send and record a due task, and return the seconds until the entry's next check.
+
+        That is normally ``wait``, but can be less, for example to retry a failed send.
+        """
         entry = entries[name]
         task_id = entry.options["task_id"] = entry.task_id(self._configuration.prefix)
         now = entry._default_now()
@@ -249,10 +264,11 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         entries[name] = self._recorder.record(entry, task_id, now)
         if error is not None:
             self._refused[name] = entries[name].changed_at
-        return 0 if entry.model.one_off else wait  # its next is_due() disables a one-off task
+        # Recheck a one-off task immediately, because its next is_due() call disables it.
+        return 0 if entry.model.one_off else wait
 
     def _try_to_send(self, entry: RowEntry) -> Exception | None:
-        """Return the error, which Celery has logged, if the send fails."""
+        """Send the entry's task.  If that fails, return the error, which Celery has logged."""
         try:
             self._send(entry)
         except Exception as error:
