@@ -33,7 +33,8 @@ from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import STORED, Jobs
 from uring.integrations.sqlalchemy.worker import Worker
 
-if TYPE_CHECKING:  # the import needs greenlet, which blocking programs may lack
+# This import requires greenlet, which programs without asyncio may not have installed.
+if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncSession
 
 F = TypeVar("F", bound=Callable[[Run, Any], Awaitable[object]])
@@ -315,8 +316,8 @@ class AsyncTimerSet(Generic[Data]):
     async def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
-        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
-        It takes effect immediately, and includes committed timers that are still in the outbox.
+        Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
+        takes effect immediately, and includes committed timers that are still in the outbox.
 
         :param concurrency_key: If given, only timers with this key are deleted.
         """

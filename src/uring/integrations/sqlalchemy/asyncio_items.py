@@ -1,4 +1,4 @@
-"""Sets of items whose changes commit with an ``AsyncSession``."""
+"""Assignment sets whose item changes commit with an ``AsyncSession``."""
 
 from __future__ import annotations
 

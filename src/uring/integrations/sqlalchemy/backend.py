@@ -68,7 +68,9 @@ class SessionConnection(Connection):
     def atomic(self) -> Iterator[None]:
         session = self._session
         if self.vendor == "sqlite":
-            if not self.driver().in_transaction:  # releasing a savepoint would commit otherwise
+            # The sqlite3 driver begins transactions lazily.  Without an explicit BEGIN, the
+            # savepoint would be the outermost transaction, and releasing it would commit.
+            if not self.driver().in_transaction:
                 self.execute("BEGIN")
         elif getattr(connection_of(session).connection.dbapi_connection, "autocommit", False):
             raise InvalidRequestError("jobs and locks need transactions; do not use AUTOCOMMIT")
@@ -107,7 +109,8 @@ class SessionBackend(Backend):
         prefix: str,
         keep_days: int,
     ) -> None:
-        # A scoped_session would return the caller's own session.
+        # Use a scoped_session's underlying factory.  Calling the scoped_session itself would return
+        # the caller's session instead of a new one.
         self._sessions = getattr(sessions, "session_factory", sessions)
         self.given_sessions = sessions
         self.flask = FlaskApplication()
@@ -171,16 +174,20 @@ class SessionBackend(Backend):
             return self.finish_job(function(argument))
 
     def for_threads(self, function: Callable[[], T]) -> Callable[[], T]:
-        """Return a version of ``function``, which uses sessions, that any thread can call."""
+        """Wrap ``function``, which uses database sessions, so that any thread can call it."""
         return function
 
 
 class _BoundedTasks(BoundedCalls):
-    """An async connection belongs to its event loop, so a task replaces the thread."""
+    """A BoundedCalls that runs each query in an asyncio task instead of a thread.
+
+    An async connection can be used only in the event loop that created it.
+    """
 
     def _wait_for(self, function: Callable[[], Any]) -> Any:
         answer = asyncio.ensure_future(greenlet_spawn(function))
-        # Keep asyncio from logging the error of a call that nobody waits for any more.
+        # Retrieve the task's exception.  Otherwise, if the caller has already timed out, asyncio
+        # would log "Task exception was never retrieved".
         answer.add_done_callback(lambda task: task.cancelled() or task.exception())
         await_only(asyncio.wait([answer], timeout=WAIT_SECONDS))
         return answer

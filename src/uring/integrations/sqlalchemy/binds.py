@@ -1,4 +1,4 @@
-"""Chooses the engine of uring's tables in a session that has ``binds`` instead of one ``bind``."""
+"""Finds the engine for uring's tables in a session with ``binds`` instead of a single ``bind``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from uring.integrations.sqlalchemy.tables import OUTBOX
 
 
 def bind_arguments(session: Session) -> dict[str, Any]:
-    """Return the arguments that direct a textual statement to the database of uring's tables."""
+    """Return the ``bind_arguments`` that send raw SQL to the database with uring's tables."""
     try:
         session.get_bind()
     except UnboundExecutionError:

@@ -312,8 +312,8 @@ class TimerSet(Generic[Data]):
     def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
-        Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
-        It takes effect immediately, and includes committed timers that are still in the outbox.
+        Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
+        takes effect immediately, and includes committed timers that are still in the outbox.
 
         :param concurrency_key: If given, only timers with this key are deleted.
         """

@@ -1,4 +1,4 @@
-"""Sets of items whose changes commit with a blocking SQLAlchemy session."""
+"""Assignment sets whose item changes commit with a blocking SQLAlchemy session."""
 
 from __future__ import annotations
 

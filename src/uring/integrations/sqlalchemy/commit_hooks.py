@@ -15,7 +15,10 @@ log = logging.getLogger("uring.sqlalchemy")
 
 
 class CommitHooks:
-    """The commit hooks of a session's transaction, which survive a rollback to a savepoint."""
+    """The hooks to run when a session's outermost transaction commits.
+
+    Unlike Django's ``on_commit`` hooks, they are kept after a rollback to a savepoint.
+    """
 
     def __init__(self, session: Session) -> None:
         self._hooks: dict[Hashable, Any] = {}
@@ -43,11 +46,12 @@ class CommitHooks:
         self._hooks = {}
         self._connection = None
         self._is_committed = False
-        # A session can join the transaction of a connection, which may yet be rolled back.
+        # If the session joined an external transaction on its connection, nothing is really
+        # committed yet, and that transaction may still be rolled back.
         if not is_committed or connection is None or connection.in_transaction():
             return
         for hook in hooks.values():
             try:
                 hook()
             except Exception:
-                log.exception("a step after the commit has failed")
+                log.exception("a commit hook has failed")

@@ -58,14 +58,14 @@ class Core:
         self.outbox = Outbox(self.backend)
         self.item_outbox = Outbox(ItemBackend(self.backend))
         self.outboxes = [self.outbox]
-        """Those that the program uses."""
+        """The outboxes that the application uses.  :meth:`use_items` adds the one for items."""
         self._metadata = metadata
         self._checked_pools: WeakKeyDictionary[Pool, None] = WeakKeyDictionary()
         self._health_calls = self.backend.bounded_calls()
         add_tables(metadata)
 
     def use_items(self) -> None:
-        """Add the table for items, which other programs do not need."""
+        """Enable the item outbox, whose table only applications with assignment sets need."""
         add_outbox(self._metadata, ITEM_OUTBOX)
         self.outboxes = [self.outbox, self.item_outbox]
 
@@ -77,7 +77,8 @@ class Core:
             each.flush_all()
 
     def prefixed(self, name: str) -> str:
-        # The client must refuse an invalid name with or without a prefix.
+        # Leave an empty or non-string name unchanged, so that the client rejects it whether or not
+        # there is a prefix.
         return self.backend.prefix + name if name and isinstance(name, str) else name
 
     def lock(
@@ -123,14 +124,15 @@ class Core:
             if self.item_outbox in self.outboxes:
                 tables.append(for_items(connection).outbox_table)
             for table in tables:
-                # A read-only database is usually in a failover, which the worker outlasts.
+                # Accept a read-only database.  It is usually in the middle of a failover, and the
+                # worker can wait for that to finish.
                 if table_access(connection, table) in (Access.MISSING, Access.FORBIDDEN):
                     raise _missing(table)
 
     def change(
         self, set_name: str, session: Any, rows: Sequence[Row], directly: Callable[[], Any]
     ) -> None:
-        """Write ``rows`` in ``session``, or call ``directly()`` if that is None."""
+        """Write ``rows`` to the outbox in ``session``.  Without a session, call ``directly()``."""
         is_of_items = item_set_name(set_name) is not None
         outbox = self.item_outbox if is_of_items else self.outbox
         if session is None:
@@ -147,15 +149,21 @@ class Core:
         hook.sets.update(sets_by_digest(rows))
 
     def _outbox_connection(self, session: Any) -> SessionConnection:
-        """Return the connection through which ``session`` writes to the table that relays read."""
+        """Wrap ``session`` in a connection that writes to the outbox table that relays read.
+
+        Raises InvalidRequestError if ``session`` uses a different database than the session
+        factory.
+        """
         backend = self.backend
         connection = SessionConnection(session, backend.schema)
-        # This session is never connected, so it needs no closing.
+        # This session is used only to look up its engine and table name.  It never connects, so it
+        # does not need to be closed.
         of_relays = SessionConnection(backend.unwrap(backend.new_session()), backend.schema)
         connection.outbox_table = of_relays.outbox_table
         pool = connection.bind.engine.pool
         if pool is not of_relays.bind.engine.pool and pool not in self._checked_pools:
-            # Addresses cannot tell, because a proxy gives a database a second one.
+            # Ask both databases for their identity.  Comparing URLs would not work, because a proxy
+            # can give the same database a second address.
             with backend.connect() as own:
                 expected = database_identity(own)
             if database_identity(connection) != expected:

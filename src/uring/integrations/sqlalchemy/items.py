@@ -1,4 +1,4 @@
-"""The blocking implementation of the sets of items of ``Database`` and ``AsyncDatabase``."""
+"""The blocking implementation of assignment sets, shared by ``Database`` and ``AsyncDatabase``."""
 
 from __future__ import annotations
 
@@ -39,11 +39,11 @@ class Handler:
 class Items:
     core: Core
     present: Callable[[Any, Items], Any]
-    """Returns the argument for a handler."""
+    """The class that wraps an item for its handler: OwnedItem or AsyncOwnedItem."""
     handlers: dict[str, Handler] = field(factory=dict, init=False)
 
     def declare(self, name: str, **options: Any) -> Callable[[], Any]:
-        """Return a function that creates the client's object for the set."""
+        """Validate the set's options, and return a factory for its Assignments object."""
         core = self.core
         make = partial(core.client.assignments, core.prefixed(name), **options)
         make()
@@ -119,7 +119,11 @@ class Items:
 
 
 def _refuse_commit(session: Session) -> None:
-    """After a commit, the rest of the block would not be fenced."""
+    """Raise if the block commits the item's transaction early.
+
+    The commit would unlock the item's row in the fence table, so the rest of the block could write
+    after another worker has taken over the item.
+    """
     if not session.in_nested_transaction():
         raise InvalidRequestError(
             "do not commit the session of an item's transaction, which is committed at the end of "

@@ -130,7 +130,9 @@ class Jobs:
         service = job.make_service()
         if timer is None:
             run = service.local_run(due)
-            if due is None:  # the time may be frozen
+            # The run's ID derives from its due time.  If the test has frozen the clock, a second
+            # call would get the same ID and be skipped as a duplicate, so use a random ID.
+            if due is None:
                 core_of(run).id = os.urandom(16).hex()
             return self._call(job, run, is_local=True)
         if data is STORED:
@@ -171,7 +173,11 @@ class Jobs:
 
 
 def _refuse_commit(session: Session) -> None:
-    """The commit would record the run as done, although the job could still fail."""
+    """Raise if a job commits its own session.
+
+    The commit would record the run as done, so if the job failed afterwards, its retry would be
+    skipped.
+    """
     if not session.in_nested_transaction():
         raise InvalidRequestError(
             "a job must not commit its session, which is committed when the job returns; use "

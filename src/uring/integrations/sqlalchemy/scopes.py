@@ -1,4 +1,4 @@
-"""Gives jobs and relays the scope that a request has: its session, and Flask's context."""
+"""Makes scoped sessions and Flask's application context work in jobs, as they do in requests."""
 
 from __future__ import annotations
 
@@ -15,16 +15,17 @@ _IS_OF_JOB = "uring_job"
 
 
 class FlaskApplication:
-    """The Flask application that has last used a database, if any.
+    """Remembers the Flask application that most recently used the database, if any.
 
-    Flask-SQLAlchemy finds its engine through the application context, which other threads lack.
+    Flask-SQLAlchemy finds its engine through the application context, which uring's background
+    threads would otherwise not have.
     """
 
     def __init__(self) -> None:
         self._application: Any = None
 
     def remember(self) -> bool:
-        """Note the current application, and return whether there is one."""
+        """Remember the current Flask application, and return whether there is one."""
         flask = sys.modules.get("flask")
         if flask is None or not flask.has_app_context():
             return False
@@ -41,15 +42,19 @@ class FlaskApplication:
 
 @contextmanager
 def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[None]:
-    """If ``sessions`` is a scoped session, make it stand for the job's session in the block.
+    """If ``sessions`` is a scoped session, make it resolve to the job's session in the block.
 
-    Work in any other session would be dropped, while the run is recorded as done.  ``given`` is the
-    job's Session or AsyncSession, and ``session`` is the blocking one behind it.
+    Otherwise, work done through the scoped session would never be committed, although the run would
+    be recorded as done.
+
+    :param given: The Session or AsyncSession that is passed to the job.
+    :param session: The blocking Session behind ``given``.
     """
     registry = getattr(sessions, "registry", None)
     try:
         previous = registry() if registry is not None and registry.has() else None
-    except (LookupError, RuntimeError):  # its scope is a request, so a job cannot use it
+    # The scope function works only inside a request, so a job cannot use the scoped session.
+    except (LookupError, RuntimeError):
         registry = None
     if registry is None:
         yield
@@ -61,9 +66,11 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
         )
     session.info[_IS_OF_JOB] = True
     registry.set(given)
-    # Code that is shared with requests commits its session, which must wait for the job's end.
+    # Code that is shared with request handlers may call commit().  Turn that into a flush, because
+    # the transaction must commit only when the job returns.
     vars(session)["commit"] = session.flush
-    # Closing is part of ``remove()``, after which the scope gets a new session.
+    # Likewise, close() would roll back the job's transaction.  ``remove()`` calls it too, and then
+    # gives the scope a new session, which _refuse_lost_work() checks below.
     vars(session)["close"] = session.flush
     try:
         with _also_in_nested_contexts(registry, given):
@@ -82,7 +89,7 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
 
 @contextmanager
 def removing_scoped_session(sessions: Any, wait: Callable[[Any], object]) -> Iterator[None]:
-    """If the block begins to use the scoped session ``sessions``, remove it, as a request does."""
+    """Remove the scoped session on exit if the block created it, as at the end of a request."""
     had_session = _has_session(sessions)
     try:
         yield
@@ -94,12 +101,15 @@ def removing_scoped_session(sessions: Any, wait: Callable[[Any], object]) -> Ite
 def _has_session(sessions: Any) -> bool:
     try:
         return hasattr(sessions, "registry") and bool(sessions.registry.has())
-    except (LookupError, RuntimeError):  # its scope is a request
+    except (LookupError, RuntimeError):  # The scope function works only inside a request.
         return False
 
 
 def _also_in_nested_contexts(registry: Any, given: Any) -> AbstractContextManager[object]:
-    """Flask-SQLAlchemy has a session for each application context, and a job may open its own."""
+    """Share the job's session with any Flask application context that the job pushes.
+
+    Flask-SQLAlchemy would otherwise create a separate session for each context.
+    """
     flask = sys.modules.get("flask")
     if flask is None or not flask.has_app_context() or not isinstance(given, Session):
         return nullcontext()

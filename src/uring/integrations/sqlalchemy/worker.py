@@ -1,4 +1,4 @@
-"""Runs the jobs of a ``Database``, serves its items, and relays its outboxes."""
+"""Runs a ``Database``'s jobs and item handlers, and relays its outboxes to the cluster."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ class Worker:
 
     def run(self, health_host: str, health_port: int | None) -> None:
         health = self._backend.for_threads(self._jobs.core.health)
-        if self._jobs.declared or self._items.handlers:  # an idle relay makes no calls
+        # Worker_health() reports unhealthy until the first response from the cluster.  Skip it for
+        # a worker that only relays the outbox, because that sends no requests while it is idle.
+        if self._jobs.declared or self._items.handlers:
             health = partial(worker_health, self._backend.context, health)
         with (
             self._runtime.stopped_by_sigterm(self._stop),
@@ -52,7 +54,10 @@ class Worker:
             raise
 
     def _check_tables(self) -> None:
-        """Report a missing migration now, but outlast a database that is still starting."""
+        """Raise if a migration is missing, but only warn if the database is down.
+
+        The database may still be starting, and the worker can wait for it.
+        """
         try:
             self._jobs.core.check_tables()
         except Exception as error:
