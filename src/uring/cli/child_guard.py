@@ -1,8 +1,9 @@
-"""Terminates the command of ``uring lock`` and its descendants, also if ``uring`` is killed.
+"""Terminates the command run by ``uring lock`` and its descendants, even if ``uring`` is killed.
 
-The lease then expires, and the command would overlap with the next holder's.  A guard process reads
-the IDs of the command's processes from a pipe, whose other end the kernel closes with the parent.
-Linux's signal at the death of a parent would not do, because it reaches only one process.
+If ``uring`` dies, its lease expires, and a surviving command would run concurrently with the next
+lock holder's.  To prevent this, a separate guard process reads the command's PIDs from a pipe, and
+terminates them when the pipe closes because its parent has died.  Linux's parent-death signal is
+not enough, because it reaches only the direct child.
 """
 
 from __future__ import annotations
@@ -23,19 +24,20 @@ POLL_SECONDS = 0.01
 
 
 class ProcessTree:
-    """Some processes and their descendants.  Without Linux, the descendants are not found.
+    """A set of processes and their descendants.  Descendants can only be found on Linux.
 
-    A process group would not do: on a terminal, only the foreground group can read and gets Ctrl-C,
-    so the command has to stay in its parent's group.
+    A process group cannot be used instead.  Only a terminal's foreground group can read input and
+    receive Ctrl-C, so the command has to stay in its parent's group.
     """
 
     def __init__(self, on_descendant: Callable[[int], None] = lambda pid: None) -> None:
         self._on_descendant = on_descendant
         self._pidfds: dict[int, int | None] = {}
-        """A pidfd refers to its process even if the ID is reused.  None without Linux."""
+        """Maps each PID to a pidfd, which is safe against PID reuse, or to None if pidfds are
+        unavailable."""
 
     def add(self, pid: int) -> None:
-        """Add a process.  Descendants that were added remain so when their parents exit."""
+        """Track a process.  It stays tracked even if its parent exits."""
         if self._is_running(pid):
             return
         try:
@@ -46,7 +48,7 @@ class ProcessTree:
             self._pidfds[pid] = None
 
     def terminate(self, grace: float) -> None:
-        """Send SIGTERM, and SIGKILL to the processes that still run after ``grace`` seconds."""
+        """Send SIGTERM, then SIGKILL to any survivors after ``grace`` seconds."""
         self._send(signal.SIGTERM)
         self.wait(grace)
         self._send(signal.SIGKILL)
@@ -54,7 +56,8 @@ class ProcessTree:
     def _send(self, number: int) -> None:
         found = list(filter(self._is_running, self._pidfds))
         for pid in found:
-            self._signal(pid, signal.SIGSTOP)  # it must not start others now
+            # Suspend it, so that it cannot fork while its children are being listed.
+            self._signal(pid, signal.SIGSTOP)
             for child in _children(pid):
                 if not self._is_running(child):
                     self.add(child)
@@ -65,13 +68,13 @@ class ProcessTree:
             self._signal(pid, signal.SIGCONT)
 
     def wait(self, seconds: float = float("inf")) -> None:
-        """Wait until all processes that were added have exited, or for ``seconds``."""
+        """Wait until all tracked processes have exited, for at most ``seconds``."""
         deadline = time.monotonic() + seconds
         while any(map(self._is_running, list(self._pidfds))) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
 
     def close(self) -> None:
-        """Forget the processes, and close their descriptors."""
+        """Stop tracking the processes, and close their pidfds."""
         pidfds, self._pidfds = self._pidfds, {}
         for pidfd in pidfds.values():
             if pidfd is not None:
@@ -102,40 +105,45 @@ class ProcessTree:
 
 def _children(pid: int) -> list[int]:
     found: list[int] = []
-    with suppress(OSError):  # it has exited
+    with suppress(OSError):  # the process has exited
         for file in Path(f"/proc/{pid}/task").glob("*/children"):
-            with suppress(OSError):  # this thread has exited
+            with suppress(OSError):  # the thread has exited
                 found += map(int, file.read_text().split())
     return found
 
 
 @contextmanager
 def guarded(grace: float) -> Iterator[Callable[[int], None]]:
-    """Start a guard, and yield the function that tells it of a process, also after a fork.
+    """Start a guard process, and yield a function that registers a PID with it.
 
-    If this process dies within the block, these processes and their descendants get SIGTERM, and
-    SIGKILL after ``grace`` seconds.  Raises OSError.
+    The function also works in a forked child.  If this process dies inside the ``with`` block, the
+    registered processes and their descendants get SIGTERM, then SIGKILL after ``grace`` seconds.
+    Raises OSError.
     """
     guard = subprocess.Popen(
         [sys.executable, "-P", "-m", __name__, str(grace)],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
-        start_new_session=True,  # signals of the terminal, or for the whole group, must not end it
+        # Keep terminal signals and signals to the process group from killing the guard.
+        start_new_session=True,
     )
     assert guard.stdin is not None
     pipe = guard.stdin.fileno()
 
     def add(pid: int) -> None:
-        with suppress(OSError):  # somebody has killed the guard
+        with suppress(OSError):  # the guard has been killed
             os.write(pipe, b"%d\n" % pid)
 
-    with guard:  # after an exception, the guard ends the processes, and is awaited
+    # On an exception, leaving this block closes the pipe and waits while the guard terminates the
+    # processes.
+    with guard:
         yield add
         guard.kill()
 
 
 def main(grace: float) -> None:
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):  # a service manager signals all
+    # Ignore these signals, because a service manager sends them to all of a service's processes.
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     processes = ProcessTree()
     for line in sys.stdin:

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
     from uring.client.sync import Lock, Run
 
 GRACE_SECONDS = 10.0
-"""The time from SIGTERM to SIGKILL for a command whose lock was lost."""
+"""How long a command has between SIGTERM and SIGKILL after its lock is lost."""
 ORPHAN_SHARE = 0.25
-"""If this process is killed, the command has this share of the TTL instead, if that is shorter.
-The lease is renewed after each third of it, so the command exits before the lock is free."""
+"""If this process is killed, the command's grace period is capped at this fraction of the TTL.  The
+lease is renewed every third of the TTL, so the command is gone before the lock expires."""
 _EXITED = -1
 _LOST = -2
 _SIGNAL_SECONDS = 0.5
@@ -35,10 +35,10 @@ def run_command(
     events: SimpleQueue[int],
     output: tuple[int, int] | tuple[None, None] = (None, None),
 ) -> int:
-    """Run ``command`` under a lock, and return its exit code as a shell does.
+    """Run ``command`` while ``lock`` is held, and return its exit code in the shell's convention.
 
-    The command is terminated if the lock is lost, or if a signal's number is put into ``events``.
-    ``output`` has the descriptors for its standard output and error; None for this process's own.
+    The command is terminated if the lock is lost, or if a signal number is put into ``events``.
+    ``output`` holds the file descriptors for its stdout and stderr; None means inherit.
     """
     variables = {**variables, "URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
     with guarded(min(GRACE_SECONDS, ttl * ORPHAN_SHARE)) as guard:
@@ -48,8 +48,10 @@ def run_command(
                 stdout=output[0],
                 stderr=output[1],
                 env={**os.environ, **variables},
-                close_fds=False,  # the command may need some, such as those of <(...) in a shell
-                preexec_fn=lambda: guard(os.getpid()),  # the guard must know it before it runs
+                # The command may need inherited descriptors, such as those from a shell's <(...).
+                close_fds=False,
+                # Register the child with the guard before exec, so that it never runs unguarded.
+                preexec_fn=lambda: guard(os.getpid()),
             )
         except OSError as error:
             raise Stop(NOT_EXECUTABLE, f"{command[0]}: {error.strerror}") from None
@@ -63,7 +65,8 @@ def run_command(
         Thread(target=report, args=(child.wait, _EXITED), daemon=True).start()
         Thread(target=report, args=(lock.wait_lost, _LOST), daemon=True).start()
         while (event := _next_event(events)) > 0 and is_from_terminal(event, child.pid):
-            pass  # the command has received this Ctrl-C, too, and decides what to do
+            # The command got the same Ctrl-C from the terminal, so let it decide whether to exit.
+            pass
         if event != _EXITED:
             processes.terminate(GRACE_SECONDS)
         code = child.wait()
@@ -73,9 +76,10 @@ def run_command(
 
 
 def _next_event(events: SimpleQueue[int]) -> int:
-    """Wake up regularly, because Python runs signal handlers only while the main thread is awake.
+    """Wait for the next event, waking up periodically so that signal handlers can run.
 
-    A signal does not end the wait if it arrives just before it, or reaches another thread.
+    Python runs signal handlers only in the main thread.  A signal does not interrupt the wait if it
+    arrives just before the wait begins, or is delivered to another thread.
     """
     while True:
         with suppress(Empty):

@@ -1,4 +1,4 @@
-"""The options that every command accepts, before or after its name, and their precedence."""
+"""The options that every command accepts, either before or after the command's name."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _PRECEDENCE = (
     ParameterSource.ENVIRONMENT,
     ParameterSource.COMMANDLINE,
 )
-"""The settings file, a variable, and an option.  Each overrides those before it."""
+"""The sources of an option's value, lowest precedence first.  DEFAULT_MAP is the settings file."""
 
 
 def _authorities(file: str) -> str:
@@ -27,7 +27,7 @@ def _authorities(file: str) -> str:
 
 
 class _CommonOption(click.Option):
-    """An option whose errors name the variable or the line of the file that has set it."""
+    """An option whose error messages name the environment variable or file line that set it."""
 
     def source(self, context: click.Context) -> str:
         assert self.name is not None
@@ -39,19 +39,21 @@ class _CommonOption(click.Option):
         return max(self.opts, key=len)
 
     def get_error_hint(self, context: Any) -> str:
-        """See click.Parameter."""
+        """Name the value's source in error messages, instead of always naming the option."""
         return super().get_error_hint(context) if context is None else self.source(context)
 
 
 def _keep(context: click.Context, option: Any, value: Any) -> None:
-    """Set the field of Settings that is named after an option."""
+    """Store an option's value in Settings, unless a source with higher precedence has set it."""
     assert option.name is not None
     source = context.get_parameter_source(option.name)
     if source not in _PRECEDENCE:
         return
-    if option.name == "output" and value == "table":  # the name in the first release
+    # "table" is the first release's name for "text".
+    if option.name == "output" and value == "table":
         value = "text"
-    earlier = context.obj.sources.get(option.name)  # from before the name of the command
+    # The option may also have been given before the command's name.
+    earlier = context.obj.sources.get(option.name)
     if earlier is None or _PRECEDENCE.index(source) >= _PRECEDENCE.index(earlier.kind):
         setattr(context.obj, option.name, value)
         context.obj.sources[option.name] = Source(source, option.source(context))
@@ -129,7 +131,7 @@ OPTIONS = (
 
 
 def keys_of_settings_file() -> dict[str, str]:
-    """Return the parameter for each key of the settings file, which has the names of options."""
+    """Map each settings file key (an option's long name) to its click parameter name."""
     return {
         max(option.opts, key=len).removeprefix("--"): option.name
         for option in OPTIONS
@@ -138,10 +140,10 @@ def keys_of_settings_file() -> dict[str, str]:
 
 
 def accept_everywhere(command: click.Command) -> None:
-    """Let ``command`` and all commands below it accept the options after their names, too."""
+    """Add the common options to ``command`` and its subcommands, so they can follow the name."""
     for option in OPTIONS:
         hidden = copy.copy(option)
-        hidden.hidden = True  # "uring --help" lists them
+        hidden.hidden = True  # They are listed only in "uring --help".
         command.params.append(hidden)
     command.epilog = command.epilog or '"uring --help" lists more options, such as --json.'
     if isinstance(command, click.Group):

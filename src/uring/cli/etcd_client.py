@@ -1,7 +1,8 @@
-"""A blocking client of etcd's API, which both etcd and uring serve, for ``uring copy``.
+"""A blocking client for the etcd API, which both etcd and uring serve.  Used by ``uring copy``.
 
-Where etcd stores the data of uring, all keys have a prefix.  Rings are separate from the keys of
-clients, both there and at the port of a node, so each address stands for two beginnings of keys.
+Each address maps to two key prefixes, one for clients' keys and one for rings, because uring stores
+them separately.  If the address is an etcd cluster that holds uring's data (``etcd://``), both lie
+under that address's prefix.
 """
 
 from __future__ import annotations
@@ -29,16 +30,16 @@ from uring.utils.runtime import threaded
 from uring.utils.runtime.endpoints import SECURE
 
 PAGE_KEYS = 100
-"""The number of keys that are read together, fewer than the operations of a transaction."""
+"""Keys per page, kept below the limit on operations per transaction."""
 MARKER = b"uring-copy"
-"""A key that is changed to raise the revision of etcd."""
+"""A scratch key that is written repeatedly to raise etcd's revision."""
 
 
 class EtcdClient:
     keys, rings = b"", b"\0uring/ring/"
-    """The beginnings of the keys of clients, and of those of rings."""
+    """The key prefixes for clients' keys and for rings."""
     revision = 0
-    """That of the last response."""
+    """The cluster's revision, as reported in the most recent response."""
 
     def __init__(self, settings: Settings, address: str, login: Login | None) -> None:
         self.is_engine = address.startswith(tuple(SCHEMES))
@@ -57,7 +58,7 @@ class EtcdClient:
             self.rings = found.prefix + b"system/ring/"
 
     def call(self, method: Method[R], request: Message) -> R:
-        """Return the response to a request that may be repeated.  Raises UringError."""
+        """Send a request that is safe to retry, and return the response.  Raises UringError."""
         calling = self._channel.call(
             method, request, repeatable=True, attempt_seconds=self._attempt_seconds
         )
@@ -75,9 +76,10 @@ class EtcdClient:
         return bool(self.call(methods.RANGE, request).kvs)
 
     def pages(self, prefix: bytes) -> Iterator[list[m.KeyValue]]:
-        """Yield the keys with a prefix, which is cut off.
+        """Yield pages of the keys that start with ``prefix``, with the prefix removed.
 
-        The pages are of the present revision each: etcd may compact an earlier one at any time.
+        Each page is read at the current revision rather than from one snapshot, because etcd may
+        compact an older revision at any time.
         """
         key = prefix or b"\0"
         end = _after(prefix)
@@ -102,18 +104,21 @@ class EtcdClient:
         self.call(methods.TXN, m.TxnRequest(success=tuple(ops)))
 
     def raise_revision(self, other: EtcdClient, seconds: float) -> str:
-        """Let the revision reach that of ``other``; return why it has not, or nothing.
+        """Raise this cluster's revision to that of ``other``.  Return "" or the reason for failing.
 
-        Fencing tokens are revisions, and each one must be greater than those before the move.  The
-        revision of etcd rises only by changes.  They are made for up to ``seconds``, but not for
-        programs that use etcd without uring, which would see the key that is changed.
+        Fencing tokens are revisions, so they keep increasing after a migration only if the target's
+        revision catches up.  uring nodes can raise their revision directly, but etcd's increases
+        only with writes.  The fallback therefore writes MARKER repeatedly for up to ``seconds``.
+        It is used only if one of the two addresses is ``etcd://``, because programs that use etcd
+        without uring would see those writes.
         """
         try:
             self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(other.revision))
             return ""
         except UringError as error:
             reason = f"raising it requires uring nodes and the admin role ({error})"
-        with suppress(UringError):  # the last known revision is good enough for a warning
+        # Refresh the revision.  If that fails, the last known one is good enough for a warning.
+        with suppress(UringError):
             self._transact(())
         if self.revision < other.revision and (self.is_engine or other.is_engine):
             deadline = time.monotonic() + seconds
@@ -127,7 +132,7 @@ class EtcdClient:
 
 
 def _parse_plain(address: str) -> EtcdAddress:
-    """Return an address for etcd's clients, which may have the login and files of ``etcds://``."""
+    """Parse a plain etcd API address, which may have a login and TLS files as ``etcds://`` does."""
     place, mark, query = address.partition("?")
     place = re.sub(r"(?i)\bhttps?://", lambda scheme: scheme[0].lower(), place)
     parts = place.split(",")
@@ -143,6 +148,6 @@ def _parse_plain(address: str) -> EtcdAddress:
 
 
 def _after(prefix: bytes) -> bytes:
-    """Return the end of the range of a prefix; a zero byte stands for the end of all keys."""
+    """Return the exclusive end of a prefix's key range.  In etcd, a zero byte means no end."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else b"\0"

@@ -1,4 +1,4 @@
-"""The exit codes of ``uring``, and the exception that ends a command with one."""
+"""The exit codes of ``uring``, and the exception that exits with one of them."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from uring.utils.inputs.files import InputError
 
 OK = 0
 NOT_FOUND = 1
-BAD_USE = 2  # as click has it
+BAD_USE = 2  # the same code that click uses for usage errors
 CONFLICT = 3
 UNAVAILABLE = 4
 UNKNOWN = 5
 FAILED = 6
 LOST = 7
 FINDINGS = 8
-# The others are those of shells.
+# The remaining codes follow the shell's conventions.
 NOT_EXECUTABLE = 126
 NO_COMMAND = 127
 BY_SIGNAL = 128
@@ -47,7 +47,8 @@ TABLE = "\b\nExit codes:\n" + "\n".join(
 )
 
 _CODES: dict[type[UringError], int] = {
-    Unavailable: UNAVAILABLE,  # first, because the wait for a lock can also be a Conflict
+    # This must come first: a timeout while waiting for a lock can also be a Conflict.
+    Unavailable: UNAVAILABLE,
     NotFound: NOT_FOUND,
     BadRequest: BAD_USE,
     Conflict: CONFLICT,
@@ -63,7 +64,7 @@ def code_of(error: UringError) -> int:
 
 
 class Stop(click.ClickException):
-    """Ends the command with ``code``, after ``text`` on the standard error output."""
+    """Exits with ``code``, after printing ``text`` to stderr."""
 
     def __init__(self, code: int, text: str = "") -> None:
         super().__init__(text)
@@ -77,7 +78,7 @@ class Stop(click.ClickException):
 
 @contextmanager
 def short_errors() -> Iterator[None]:
-    """Report wrong input in one line, without the usage of the command."""
+    """Report invalid input as a one-line error, without click's usage message."""
     try:
         yield
     except InputError as problem:

@@ -40,5 +40,5 @@ def show_history(settings: Settings, runs: Sequence[PastRun], all_tracebacks: bo
 
 
 def traceback_text(traceback: str) -> str:
-    """Escape it also for a pipe, and indent it, so that no line can pose as the command's own."""
+    """Escape and indent a traceback, even in a pipe, so it cannot imitate uring's own output."""
     return indent(printable(traceback).rstrip(), "  ")

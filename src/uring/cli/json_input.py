@@ -1,4 +1,4 @@
-"""Reads JSON from files and pipes: one document, or any number of objects in constant memory."""
+"""Reads JSON from files and pipes: a single document, or a stream of objects in constant memory."""
 
 from __future__ import annotations
 
@@ -14,24 +14,26 @@ from uring.utils.inputs.misspellings import quoted
 from uring.utils.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20
-"""A node accepts far less, but a file can be indented, and in UTF-16."""
+"""The size limit for a document.  Nodes accept far less, but a file may be indented or in
+UTF-16."""
 OBJECT_CHARACTERS_MAX = 10 << 20
-"""The largest value fits, even if each of its bytes is escaped by six characters."""
+"""The length limit for one object.  The largest value fits even if every byte is a 6-character
+escape."""
 _DEPTH_MAX = 32
 
-# Joined files have byte order marks between them, and "jq --seq" writes 0x1e.
+# Also skip byte order marks, which concatenated files contain, and the 0x1e from "jq --seq".
 _SPACE = re.compile("[\\s\ufeff\x1e]*")
-# The numbers of repetitions are limited, because the regular expression needs memory for each.
+# Repetitions are bounded, because the regex engine uses memory for each one.
 _BETWEEN_BRACKETS = re.compile(r'(?:[^"{}\[\]]+|"[^"\\\n]*"){0,1000}')
 _WITHIN_STRING = re.compile(r'(?:[^"\\\n]+|\\.){0,1000}')
 _MALFORMED = re.compile(r"JSON is malformed: (.*) \(byte (\d+)\)")
 
 Place = tuple[int, int]
-"""A line and a column."""
+"""A position in a file, as (line, column)."""
 
 
 def read_document(stream: IO[bytes], name: str) -> Any:
-    """Return the one value in ``stream``.  Raises InputError."""
+    """Decode the single JSON document in ``stream``.  Raises InputError."""
     text = files.decode(files.read_limited(stream, name, DOCUMENT_BYTES_MAX), name)
     if not text.strip():
         raise InputError(name, "it is empty")
@@ -39,9 +41,9 @@ def read_document(stream: IO[bytes], name: str) -> Any:
 
 
 def read_objects(stream: IO[bytes], name: str) -> Iterator[tuple[Place, dict[str, Any]]]:
-    """Yield each object with its place.  They follow each other, or are the elements of arrays.
+    """Yield each JSON object with its position.  Objects may be concatenated or inside arrays.
 
-    Raises InputError after it has yielded all objects before the mistake.
+    On invalid input, yields all preceding objects before raising InputError.
     """
     scanner = _Scanner(files.text_chunks(stream, name), name)
     while first := scanner.peek():
@@ -59,19 +61,19 @@ def read_objects(stream: IO[bytes], name: str) -> Iterator[tuple[Place, dict[str
 
 
 class _Scanner:
-    """Finds the end of each object, so that msgspec can decode it alone."""
+    """Finds where each object ends, so that msgspec can decode the objects one at a time."""
 
     def __init__(self, chunks: Iterator[str], name: str) -> None:
         self._chunks = chunks
         self._name = name
         self._text = ""
         self._start = 0
-        """The index in the text of the first character that was not consumed."""
+        """The index of the first unconsumed character in ``_text``."""
         self._place: Place = (1, 1)
-        """The place of this character in the file."""
+        """The file position of the first unconsumed character."""
 
     def peek(self) -> str:
-        """Consume spaces, and return the next character; nothing at the end."""
+        """Skip whitespace and return the next character, or "" at the end of the file."""
         while True:
             self._consume(_end(_SPACE, self._text, self._start))
             if self._start < len(self._text) or not self._read_more():
@@ -93,7 +95,7 @@ class _Scanner:
         return place, _decode(self._consume(self._start + length), self._name, place)
 
     def _length_of_object(self) -> int:
-        """Return the characters up to the closing bracket, or up to where it is surely missing."""
+        """Return the length up to the closing bracket, or up to an obvious syntax error."""
         length = 1
         depth = 1
         is_in_string = False
@@ -124,7 +126,8 @@ class _Scanner:
         return length
 
     def _too_large(self) -> InputError:
-        try:  # a missing bracket also makes an object endless
+        # A missing bracket also makes an object look too large, so check for a syntax error first.
+        try:
             msgspec.json.decode(self._text[self._start :], type=msgspec.Raw)
         except msgspec.DecodeError as problem:
             if _MALFORMED.match(str(problem)):
@@ -161,13 +164,14 @@ def _decode(text: str, name: str, place: Place) -> Any:
 
 
 def _error(problem: msgspec.DecodeError, text: str, name: str, place: Place) -> InputError:
-    """Return the error of msgspec for a ``text`` that begins at ``place``."""
+    """Convert a msgspec error to an InputError, given that ``text`` starts at ``place``."""
     found = _MALFORMED.match(str(problem))
     if found is not None:
         cause = found[1]
         before = text.encode()[: int(found[2])].decode("utf-8", "ignore")
         if cause.startswith(("expected", "invalid character in")):
-            before = before.rstrip()  # what is missing belongs at the end of the previous line
+            # Point at the end of the previous token, where the missing character belongs.
+            before = before.rstrip()
     elif "truncated" in str(problem):
         cause = "it ends too early"
         before = text.rstrip()

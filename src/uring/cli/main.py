@@ -1,4 +1,4 @@
-"""The command ``uring``, with a table of all its commands."""
+"""The entry point of the ``uring`` command, and the table of its subcommands."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ COMMANDS: dict[str, dict[str, str]] = {
         "completion": "Print a shell completion script.",
     },
 }
-"""The description of each command, by section.  Its code is in ``commands/NAME.py``."""
+"""Each command's one-line help, grouped by section.  The code is in ``commands/NAME.py``."""
 
 _ALL = {name: text for section in COMMANDS.values() for name, text in section.items()}
 
@@ -81,12 +81,12 @@ def _load(name: str) -> click.Command:
 
 
 class Commands(click.Group):
-    """Imports a command only when it is needed: some of them need Twisted, and some the store."""
+    """A group that imports commands lazily, because some of them load Twisted or the store."""
 
     def make_context(
         self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any
     ) -> click.Context:
-        """Take defaults from the settings file."""
+        """Create the context, with option defaults from the settings file."""
         _clean_variables()
         with short_errors():
             try:
@@ -112,7 +112,7 @@ class Commands(click.Group):
         return _load(name) if name in _ALL else None
 
     def format_options(self, context: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands first: they are what a newcomer looks for."""
+        """List the commands before the options, because new users look for them first."""
         self.format_commands(context, formatter)
         click.Command.format_options(self, context, formatter)
 
@@ -122,7 +122,7 @@ class Commands(click.Group):
                 formatter.write_dl(list(section.items()))
 
     def shell_complete(self, context: click.Context, incomplete: str) -> list[CompletionItem]:
-        """Complete the name of a command without importing any."""
+        """Complete command names without importing the commands."""
         from click.shell_completion import CompletionItem
 
         found = [
@@ -134,16 +134,19 @@ class Commands(click.Group):
 
 
 def _clean_variables() -> None:
-    """Remove quotes and whitespace in place, because click reads the environment itself."""
+    """Strip quotes and whitespace from the URING_* environment variables.
+
+    This modifies ``os.environ``, because click reads the variables from there.
+    """
     for name, value in list(os.environ.items()):
-        # The nodes of ``uring up``, or a program under a lock, may need the secret as it is.
+        # Leave the secret untouched: ``uring up`` nodes or a command under a lock may inherit it.
         if name.startswith(PREFIX) and name != "URING_PEER_SECRET":
             os.environ[name] = clean(value)
 
 
 def _warn_of_unknown_variables() -> None:
     for variable, warning in unknown_variables(os.environ).items():
-        # click gives each option of a command a variable, such as URING_PUT_TTL.
+        # click also defines a variable for each subcommand option, such as URING_PUT_TTL.
         name = variable.removeprefix(PREFIX).partition("_")[0].lower()
         if name not in _ALL or variable not in _variables(_load(name), PREFIX + name):
             warn(warning)

@@ -1,4 +1,4 @@
-"""Asks many nodes for their state at the same time, and tells why some do not answer."""
+"""Queries the state of many nodes concurrently, and classifies why some do not respond."""
 
 from __future__ import annotations
 
@@ -23,34 +23,34 @@ from uring.utils.runtime.endpoints import endpoint
 T = TypeVar("T")
 
 PROBE_SECONDS = 4.0
-"""Enough for a slow disk, and short enough to wait for a node that hangs."""
+"""The timeout per request: long enough for a slow disk, but tolerable if a node hangs."""
 ADDRESSES_MAX = 200
-"""Limit for addresses that nodes report, because a node may not be trustworthy."""
+"""The maximum number of reported addresses to follow, because a node may not be trustworthy."""
 PROCESSES_MAX = 200
-"""How many processes' problems are read."""
+"""The maximum number of client processes whose problem reports are read."""
 
 _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
 _FULL = "its limit of connections"
 
 
 async def gather(*work: Awaitable[Any]) -> list[Any]:
-    """Run coroutines concurrently in the event loop of the blocking client."""
+    """Run coroutines concurrently in the blocking client's event loop."""
     tasks = [threaded.ThreadedRuntime().start(each) for each in work]
     return [await each.join() for each in tasks]
 
 
 def probe_client(settings: Settings, address: str, retry: bool = False) -> BaseClient:
-    """Return the coroutine interface of a client for one node, for use with :func:`gather`."""
+    """Return an async client for a single node, for use with :func:`gather`."""
     return settings.blocking_client(address, timeout=PROBE_SECONDS, retry=retry)._core
 
 
 def probe_all(
     settings: Settings, addresses: Iterable[str], depth: int = 0, brief: bool = False
 ) -> list[ProbeResult]:
-    """Ask several addresses, and then the addresses that these nodes report, up to ``depth``.
+    """Probe ``addresses``, then follow the addresses those nodes report for ``depth`` more rounds.
 
-    Each node is in the result once, even if it has several addresses.  If ``brief``, ask only for
-    GET /status and GET /cluster.
+    Each node appears once in the result, even if it has several addresses.  With ``brief``, request
+    only GET /status and GET /cluster.
     """
     results: list[ProbeResult] = []
     for level in range(depth + 1):
@@ -61,14 +61,14 @@ def probe_all(
     for each in results:
         is_closed = each.outcome == Outcome.UNAUTHORIZED and not each.named
         if is_closed and settings.withholds_token([each.address]):
-            continue  # the token was withheld from this node; other members report its state
+            continue  # We did not send this node the token.  Other members report its state.
         node = each.cluster, each.id, each.status.get("instance"), each.has_diverged
         unique.setdefault(node if each.answered else plain(each.address), each)
     return list(unique.values())
 
 
 def probe_again(settings: Settings, results: Sequence[ProbeResult]) -> list[ProbeResult]:
-    """Ask the nodes that answered once more."""
+    """Probe the responsive nodes again.  If one fails this time, keep its earlier result."""
 
     async def again(result: ProbeResult) -> ProbeResult:
         newer = await _probe(settings, result.address, result.named) if result.answered else result
@@ -103,7 +103,8 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.probe_disk()),
         )
         if refusal := next((error for _, error in answers if _FULL in error), None):
-            raise errors.Overloaded(refusal)  # the first question took the last connection
+            # The first request used the node's last free connection.
+            raise errors.Overloaded(refusal)
         (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:4]
         processes, _ = answers[4]
         assignments, _ = answers[5]
@@ -129,7 +130,7 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
 
 
 async def _ring_nodes(client: BaseClient) -> list[dict[str, Any]]:
-    """Return the workers of the ring."""
+    """Return the ring's workers, or an empty list if there is no ring."""
     if await client.ring_size() is None:
         return []
     return list((await client.ring_handoffs())["nodes"])
@@ -141,7 +142,7 @@ async def _process_problems(client: BaseClient) -> list[problems.ProcessProblems
 
 
 async def _attempt(work: Awaitable[T]) -> tuple[T | None, str]:
-    """Return the result of ``work``, or the error."""
+    """Return (result, "") if ``work`` succeeds, or (None, error message) if it fails."""
     try:
         return await work, ""
     except UringError as error:
@@ -149,7 +150,7 @@ async def _attempt(work: Awaitable[T]) -> tuple[T | None, str]:
 
 
 async def _without_token(client: BaseClient, result: ProbeResult) -> ProbeResult:
-    """Add the answer to GET /readyz, which needs no token."""
+    """Fill in what can be learned from GET /readyz, which needs no token."""
     try:
         lines = (await client.checks()).splitlines()
     except UringError:
@@ -161,7 +162,7 @@ async def _without_token(client: BaseClient, result: ProbeResult) -> ProbeResult
 
 
 def _classify(error: UringError) -> tuple[Outcome, str]:
-    """Return the outcome for an error of the client, and its text."""
+    """Convert a client error to a probe outcome and a description."""
     cause = error.__cause__
     text = str(error)
     if isinstance(error, errors.Unauthorized | errors.Forbidden | errors.TooManyFailures):
@@ -181,7 +182,7 @@ def _classify(error: UringError) -> tuple[Outcome, str]:
 
 
 def is_address(text: str) -> bool:
-    """Tell whether ``text`` is host:port."""
+    """Return whether ``text`` has the form host:port."""
     try:
         return endpoint(text) == text
     except ValueError:
@@ -189,7 +190,7 @@ def is_address(text: str) -> bool:
 
 
 def _unknown_addresses(results: Sequence[ProbeResult]) -> list[str]:
-    """Return the addresses that nodes report and that were not asked yet."""
+    """Return the addresses that nodes have reported but that have not been probed yet."""
     known = {plain(result.address) for result in results}
     found: dict[str, str] = {}
     for result in results:

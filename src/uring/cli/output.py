@@ -14,7 +14,7 @@ import msgspec
 from uring.cli.settings import Settings
 from uring.utils.inputs import escaping
 
-_NUMBER = re.compile(r"-?[0-9]*")  # or an empty cell
+_NUMBER = re.compile(r"-?[0-9]*")  # also matches an empty cell
 
 
 def show_json(value: Any) -> None:
@@ -24,26 +24,27 @@ def show_json(value: Any) -> None:
 
 
 def show_text(text: str | bytes) -> None:
-    """Print users' text: escaped on a terminal, and unchanged in a pipe or a file.
+    """Print user-supplied text: escaped on a terminal, but unchanged in a pipe or file.
 
-    A text gets a line end.  Bytes get one only on a terminal.
+    A string is always followed by a newline.  Bytes get a newline only on a terminal.
     """
     if sys.stdout.isatty():
         shown = text if isinstance(text, str) else text.decode("utf-8", "backslashreplace")
         click.echo(escaping.printable(shown).encode(sys.stdout.encoding, "backslashreplace"))
-    elif isinstance(text, str):  # click would remove escape sequences from a text
+    # Pass bytes, because click would strip ANSI escape sequences from a string.
+    elif isinstance(text, str):
         click.echo(text.encode("utf-8", "surrogateescape"))
     else:
         click.echo(text, nl=False)
 
 
 def fields(source: object, *names: str) -> dict[str, Any]:
-    """Return attributes as a JSON object."""
+    """Return the named attributes of ``source`` as a dictionary."""
     return {name: getattr(source, name) for name in names}
 
 
 def show(settings: Settings, value: Any, text: object = None) -> None:
-    """Print ``value`` as JSON, or else ``text`` if there is one."""
+    """Print ``value`` in JSON mode.  Otherwise, print ``text`` if it is given."""
     if settings.json:
         show_json(value)
     elif text is not None:
@@ -51,7 +52,7 @@ def show(settings: Settings, value: Any, text: object = None) -> None:
 
 
 def show_table(rows: Iterable[Sequence[Any]], *heads: str) -> None:
-    """Print rows in aligned columns; numbers to the right."""
+    """Print rows in aligned columns, with numeric columns right-aligned."""
     lines = [list(heads), *([one_line(value) for value in row] for row in rows)]
     columns = list(zip(*lines, strict=True))
     widths = [max(map(len, column)) for column in columns]
@@ -65,7 +66,7 @@ def show_table(rows: Iterable[Sequence[Any]], *heads: str) -> None:
 
 
 def show_list(settings: Settings, value: Any, rows: Iterable[Sequence[Any]], *heads: str) -> None:
-    """Print ``value`` as JSON, or else ``rows`` as a table."""
+    """Print ``value`` in JSON mode.  Otherwise, print ``rows`` as a table."""
     if settings.json:
         show_json(value)
     else:
@@ -73,14 +74,14 @@ def show_list(settings: Settings, value: Any, rows: Iterable[Sequence[Any]], *he
 
 
 def local_time(seconds: float | None) -> str | None:
-    """Return a time since 1970 in the time zone of this machine."""
+    """Format a Unix timestamp as ISO 8601 in the local time zone."""
     if seconds is None:
         return None
     return datetime.fromtimestamp(seconds).astimezone().isoformat(timespec="seconds")
 
 
 def timetable_text(cron: str | None, every: float | None, zone: str) -> str:
-    """Return when a schedule or a timer is due."""
+    """Describe how often a schedule or timer runs."""
     return f"{cron} {zone}" if cron else f"every {every:g} s" if every else "once"
 
 
@@ -94,12 +95,12 @@ def one_line(value: Any) -> str:
 
 
 def key_text(key: str | dict[str, str]) -> str:
-    """Return a key of an answer, which is in base64 unless it is UTF-8."""
+    """Format a key from a JSON reply, where keys that are not UTF-8 are base64-encoded."""
     return key if isinstance(key, str) else f"base64:{key['base64']}"
 
 
 def age(held: dict[str, Any]) -> str | None:
-    """Return for how long a lease or a lock is held, None if the node does not know."""
+    """Format how long a lease or lock has been held, or return None if the node does not know."""
     seconds = held["seconds"]
     is_exact = held["exact"]
     if not (seconds or is_exact):

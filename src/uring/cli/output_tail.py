@@ -1,4 +1,4 @@
-"""Keeps the end of a command's output, while all of it still reaches this process's own."""
+"""Captures the tail of a command's output, while forwarding all of it to stdout and stderr."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from contextlib import contextmanager, suppress
 from threading import Lock, Thread
 
 KEPT_BYTES = 1900
-"""A stored traceback has room for a line of this length, and for the exception before it."""
+"""How much output to keep.  A stored traceback has room for this much plus the exception."""
 DRAIN_SECONDS = 2.0
-"""The longest wait for the end of the output, which a background process can keep open."""
+"""How long to wait for remaining output, since a background process can keep the pipes open."""
 
 
 class OutputTail:
@@ -25,7 +25,7 @@ class OutputTail:
 
     @contextmanager
     def pipes(self) -> Iterator[tuple[int, int]]:
-        """Yield the descriptors for the command's standard output and standard error."""
+        """Yield the file descriptors to use as the command's stdout and stderr."""
         (out, to_out) = os.pipe()
         (err, to_err) = os.pipe()
         threads = [Thread(target=self._copy, args=it, daemon=True) for it in ((out, 1), (err, 2))]
@@ -44,7 +44,8 @@ class OutputTail:
         while chunk := os.read(source, 1 << 16):
             with self._lock:
                 self._kept = (self._kept + chunk)[-KEPT_BYTES:]
-            with suppress(OSError):  # a closed terminal must not block the command
+            # Keep draining the pipe even if the terminal is closed, or the command would block.
+            with suppress(OSError):
                 while chunk:
                     chunk = chunk[os.write(target, chunk) :]
         os.close(source)

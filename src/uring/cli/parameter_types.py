@@ -1,4 +1,4 @@
-"""The types of options and arguments that take durations, sizes and paths."""
+"""click parameter types for durations, sizes, paths, key prefixes and JSON."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ T = TypeVar("T", int, float)
 
 
 class Parsed(click.ParamType):  # type: ignore[type-arg]
-    """The type of options that ``parse`` converts.  It raises ValueError for wrong values."""
+    """A parameter type that converts with ``parse``, which raises ValueError for invalid input."""
 
     def __init__(self, name: str, parse: Callable[[str], Any]) -> None:
         self.name = name
@@ -29,7 +29,6 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]
     def convert(
         self, value: Any, param: click.Parameter | None, context: click.Context | None
     ) -> Any:
-        """See click.ParamType."""
         try:
             return self._parse(value) if isinstance(value, str) else value
         except ValueError as problem:
@@ -37,14 +36,14 @@ class Parsed(click.ParamType):  # type: ignore[type-arg]
 
 
 class Duration(Parsed):
-    """Seconds from ``least`` to ``most``, written as a number or with units."""
+    """A duration between ``least`` and ``most`` seconds, given as a number or with units."""
 
     def __init__(self, least: float = 0.0, most: float = math.inf) -> None:
         super().__init__("duration", partial(_within, parse_duration, format_duration, least, most))
 
 
 class Size(Parsed):
-    """Up to ``most`` bytes, written as a number or with a unit."""
+    """A size of at most ``most`` bytes, given as a number or with a unit."""
 
     def __init__(self, most: int) -> None:
         super().__init__("size", partial(_within, parse_size, format_size, 0, most))
@@ -60,7 +59,7 @@ def _within(parse: Callable[[str], T], show: Callable[[T], str], least: T, most:
 
 
 def literal_prefix(prefix: str) -> str:
-    """Return ``prefix``, with a warning if it looks like a list or a pattern."""
+    """Return ``prefix`` unchanged, but warn if it looks like a wildcard pattern or a list."""
     if "*" in prefix:
         advice = f"; did you mean {quoted(start)}?" if (start := prefix.partition("*")[0]) else ""
         warn(f"the * in the prefix {quoted(prefix)} is not a wildcard{advice}")
@@ -70,7 +69,7 @@ def literal_prefix(prefix: str) -> str:
 
 
 def _parse_data(text: str) -> Any:
-    import msgspec  # --version and completion must start quickly
+    import msgspec  # Imported lazily, so that --version and tab completion start quickly.
 
     try:
         return msgspec.json.decode(text)
@@ -79,7 +78,7 @@ def _parse_data(text: str) -> Any:
 
 
 class UserPath(click.Path):
-    """A click.Path that expands ``~``, which shells leave alone in ``--option=~/file``."""
+    """A click.Path that expands ``~``, which shells do not expand in ``--option=~/file``."""
 
     def convert(
         self,
@@ -87,7 +86,6 @@ class UserPath(click.Path):
         param: click.Parameter | None,
         context: click.Context | None,
     ) -> Any:
-        """See click.ParamType."""
         return super().convert(expand(value), param, context)
 
 
@@ -97,14 +95,13 @@ class UserFile(click.File):
     def convert(
         self, value: Any, param: click.Parameter | None, context: click.Context | None
     ) -> IO[Any]:
-        """See click.ParamType."""
         if value == "-" and "r" in self.mode and sys.stdin is None:
             self.fail("the standard input is closed", param, context)
         return super().convert(expand(value) if isinstance(value, str) else value, param, context)
 
 
 def name_of(file: IO[Any]) -> str:
-    """Return what messages call a file that a :class:`UserFile` has opened."""
+    """Return the name to use in messages for a file that :class:`UserFile` opened."""
     name = getattr(file, "name", None)
     return name if isinstance(name, str) and name != "<stdin>" else "standard input"
 

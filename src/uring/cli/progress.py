@@ -1,4 +1,4 @@
-"""The progress of long commands, which is shown only on a terminal."""
+"""A progress indicator for long-running commands, shown only on a terminal."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _ERASE_LINE = "\r\x1b[K"
 
 
 class Progress:
-    """One line on the standard error output, with a count and, if the end is known, a bar."""
+    """A status line on stderr with a count, and a bar if the total is known."""
 
     def __init__(
         self, label: str, length: int | None, unit: str, position: Callable[[], int] | None
@@ -48,7 +48,7 @@ class Progress:
 
 
 def warn(text: str) -> None:
-    """Print a warning, in place of the progress if that is being shown."""
+    """Print a warning to stderr, overwriting the progress line if there is one."""
     start = _ERASE_LINE if sys.stderr.isatty() else ""
     click.echo(f"{start}uring: warning: {printable(text)}", err=True)
 
@@ -62,9 +62,10 @@ def progress_bar(
     position: Callable[[], int] | None = None,
     hidden: bool = False,
 ) -> Iterator[Callable[[int], None]]:
-    """Yield a function that advances the progress by some steps, of ``length`` if that is known.
+    """Show progress, and yield a function that advances it by a number of steps.
 
-    If the steps do not measure the length, ``position`` tells how much of it is done.
+    ``length`` is the total, or None if it is unknown.  If the total is not measured in steps (say,
+    a file size while the steps count keys), ``position`` must return how much of it is done.
     """
     if hidden or not sys.stderr.isatty():
         yield lambda steps: None
@@ -75,4 +76,5 @@ def progress_bar(
         yield progress.advance
     finally:
         progress.draw()
-        click.echo(err=True)  # so that a result or an error has a line of its own
+        # End the progress line, so that the result or error starts on a new one.
+        click.echo(err=True)

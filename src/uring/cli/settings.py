@@ -1,6 +1,6 @@
-"""The settings of a command: which cluster it uses, with which token and certificates.
+"""Resolves which cluster a command uses, and with which token and certificates.
 
-This module imports little, because it is needed even for ``uring --version``.
+Most imports here are lazy, because even ``uring --version`` loads this module.
 """
 
 from __future__ import annotations
@@ -41,21 +41,22 @@ class Source(NamedTuple):
 
     kind: ParameterSource
     name: str
-    """The option, the variable or the line of the file, for messages."""
+    """The option, environment variable or file line, as shown in messages."""
 
 
 class TokenScope(NamedTuple):
-    """The nodes that may get a token that is stored together with its cluster's endpoints."""
+    """Limits which nodes may receive a token that was stored with its cluster's endpoints."""
 
     endpoints: tuple[str, ...]
     ca: str | None
-    """The file with the authorities of the cluster."""
+    """The path of the cluster's CA certificate file."""
 
     def includes(self, endpoint: str, trusted: str | None) -> bool:
-        """Tell whether a client that trusts the authorities in ``trusted`` may send the token.
+        """Return whether the token may be sent to ``endpoint``.
 
-        A client sends nothing before it has verified the certificate.  So any endpoint with TLS
-        is included as long as the client trusts only the authorities of the cluster.
+        ``trusted`` is the CA file that the client trusts.  A client sends nothing until it has
+        verified the server's certificate, so any TLS endpoint is allowed if that file holds only
+        the cluster's own CA.
         """
         if endpoint.lower() in map(str.lower, self.endpoints):
             return True
@@ -67,39 +68,40 @@ class TokenScope(NamedTuple):
             return False
 
 
-@dataclass  # attrs would take longer to import
+@dataclass  # not attrs, which is slower to import
 class Settings:
     """The values of the common options, from the command line, the environment or a file."""
 
     endpoints: tuple[str, ...] = ()
     timeout: float = 10.0
     patience: float | None = None
-    """How long to try again (deprecated).  If it is set, ``timeout`` is for each attempt."""
+    """Deprecated: how long to keep retrying.  If it is set, ``timeout`` applies to each attempt."""
     output: str | None = None
-    """The form of the output, "text" or "json".  None: text on a terminal, otherwise JSON."""
+    """The output format: "text" or "json".  None means text on a terminal and JSON otherwise."""
     ca: str | None = None
     cert_file: str | None = None
     key_file: str | None = None
     token_file: str | None = None
     defaults: Mapping[str, Default] = field(default_factory=dict, compare=False)
-    """The content of the settings file."""
+    """The option defaults from the settings file."""
     sources: dict[str, Source] = field(default_factory=dict, compare=False)
-    """The source of each field that has been set."""
+    """Where each explicitly set field got its value."""
     accepts_etcd: bool = False
-    """Whether the command can do its work with an etcd:// address, and so without a node."""
+    """Whether the command works directly against an etcd:// address, without a uring node."""
 
     @cached_property
     def nodes(self) -> tuple[str, ...]:
-        """The endpoints that the user named, or those of a cluster on this machine.
+        """The endpoints that the user specified, or else those of a cluster on this machine.
 
-        Raises Stop if there is neither.
+        Raises Stop if there are none.
         """
         from uring.client import local_cluster
 
         self._warn_of_ignored_variables()
         if self._local is not None:
             return self._local.endpoints
-        if _is_etcd(self.endpoints) and not self.accepts_etcd:  # the address may have a password
+        # Do not print the address, which may contain a password.
+        if _is_etcd(self.endpoints) and not self.accepts_etcd:
             raise Stop(
                 exit_codes.BAD_USE,
                 "only uring timers and uring schedules can use etcd directly; start a process with"
@@ -112,7 +114,7 @@ class Settings:
         return found
 
     def _warn_of_ignored_variables(self) -> None:
-        """Warn if the user may have meant another cluster than the default one."""
+        """Warn if an empty or misnamed variable suggests that another cluster was meant."""
         source = self.sources.get("endpoints")
         if source is None or source.kind is ParameterSource.DEFAULT_MAP:
             if source is not None and "URING_ENDPOINTS" in os.environ:
@@ -122,7 +124,7 @@ class Settings:
 
     @cached_property
     def _local(self) -> LocalCluster | None:
-        """The cluster of ``uring up``, unless the user has named endpoints."""
+        """The running ``uring up`` cluster, or None if there is none or endpoints were given."""
         if self.endpoints:
             return None
         from uring.client import local_cluster
@@ -138,7 +140,7 @@ class Settings:
 
     @property
     def authority(self) -> str | None:
-        """The file with the authorities to trust; None for those of the system."""
+        """The CA certificate file to trust, or None to use the system's trust store."""
         return self.ca or (self._local.ca if self._local else None)
 
     @property
@@ -147,9 +149,10 @@ class Settings:
         return self.output == "json" if self.output else not sys.stdout.isatty()
 
     def _token_origin(self) -> tuple[str | None, str, TokenScope | None]:
-        """Return the file of the token, its name for messages, and the nodes that may get it.
+        """Return the token's file, a description of its source, and the nodes that may receive it.
 
-        Without a file, the token is URING_TOKEN.  Without a scope, every node may get it.
+        If the file is None, the token comes from URING_TOKEN.  If the scope is None, any node may
+        receive the token.
         """
         from uring.client.configuration import has_token_variable
 
@@ -174,12 +177,12 @@ class Settings:
             raise Stop(exit_codes.BAD_USE, f"{listed.source}: {problem}") from None
 
     def withholds_token(self, nodes: Sequence[str]) -> bool:
-        """Tell whether there is a token, but one of these nodes must not get it."""
+        """Return whether the token is withheld because one of ``nodes`` is out of scope."""
         _, _, scope = self._token_origin()
         return scope is not None and not all(scope.includes(each, self.authority) for each in nodes)
 
     def why_no_token(self) -> str | None:
-        """Return the reason if a token that the user may expect was not sent."""
+        """Explain why no token was sent although one seems to be configured, or return None."""
         from uring.client.configuration import has_token_variable, token_in_environment
 
         if self.withholds_token(self.endpoints):
@@ -192,9 +195,9 @@ class Settings:
         return None
 
     def token_for(self, nodes: Sequence[str]) -> str | None:
-        """Return the token for a client of these nodes.  Raises click.BadParameter.
+        """Return the token to send to ``nodes``.  Raises click.BadParameter.
 
-        The message does not contain the value, which may be the token itself.
+        The error message omits the option's value, in case the user passed the token itself.
         """
         from uring.client.configuration import read_token, token_in_environment
         from uring.client.transport.requests import authorization
@@ -213,7 +216,7 @@ class Settings:
 
     @property
     def certificate(self) -> tuple[str, str] | None:
-        """The files of the client's certificate and its key.  Raises click.BadParameter."""
+        """The paths of the client certificate and its key, if any.  Raises click.BadParameter."""
         if self.cert_file is None and self.key_file is None:
             return None
         from uring.utils.runtime.tls_contexts import own_certificate
@@ -224,9 +227,9 @@ class Settings:
             raise click.BadParameter(str(problem), param_hint="--cert and --key") from None
 
     def blocking_client(self, *nodes: str, timeout: float = inf, retry: bool = True) -> Client:
-        """Return a client for all nodes, or for ``nodes``, with at most this timeout.
+        """Return a client for ``nodes`` (by default, all endpoints).  ``timeout`` caps --timeout.
 
-        Unlike a program, a command fails immediately if no node can be reached.
+        Unlike the library's default, this client fails immediately if no node is reachable.
         """
         from uring.client.configuration import configure, patient_limits
         from uring.client.sync import Client

@@ -1,4 +1,4 @@
-"""The file with defaults for the options of all commands.  URING_SETTINGS can name it."""
+"""Reads the settings file, which holds option defaults.  URING_SETTINGS overrides its path."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 class Default(NamedTuple):
     value: str
     source: str
-    """The file, the line and the key, for messages."""
+    """The file, line and key that the value came from, for error messages."""
 
 
 def default_path() -> str:
@@ -19,7 +19,10 @@ def default_path() -> str:
 
 
 def read(options: Mapping[str, str]) -> dict[str, Default]:
-    """Return the defaults by parameter; ``options`` has that of each key.  Raises InputError."""
+    """Return the file's values by click parameter name.  Raises InputError.
+
+    ``options`` maps each valid key in the file to its parameter name.
+    """
     named = os.environ.get("URING_SETTINGS")
     path = named or default_path()
     if not named and not os.path.exists(path):

@@ -20,10 +20,10 @@ from uring.utils.inputs.misspellings import suggestion
 
 
 def _exists(client: Client, set_name: str) -> bool:
-    client.timers(set_name)  # checks the name
+    client.timers(set_name)  # validates the name
     try:
         return bool(client.page(Keys(set_name).prefix, limit=1).items)
-    except Forbidden:  # the token is only for a part of the set
+    except Forbidden:  # The token is restricted to part of the set.
         return True
 
 
@@ -46,13 +46,13 @@ def require_set(client: Client, set_name: str) -> None:
 
 
 def warn_if_unknown(client: Client, set_name: str) -> None:
-    """For commands that scripts expect to succeed with a set that is empty."""
+    """Warn about an unknown set, for commands that scripts expect to succeed on an empty one."""
     if message := unknown_set(client, set_name):
         warn(message)
 
 
 def warn_if_misspelt(client: Client, set_name: str) -> None:
-    """For commands that create the set."""
+    """Warn before creating a new set whose name is similar to an existing set's."""
     if not _exists(client, set_name) and (similar := _similar(client, set_name)):
         warn(f"the set of timers {set_name!r} is new{similar}")
 
@@ -64,7 +64,7 @@ class Workers:
     running: set[str]
     """The names of the timers that a live worker has claimed."""
     interrupted: dict[str, int]
-    """When the attempts began whose worker has died, by the timer's name."""
+    """For each timer whose worker died mid-run, that attempt's start time in milliseconds."""
     limits: PublishedLimits
 
     def is_due(self, timer: Timer) -> bool:

@@ -1,4 +1,4 @@
-"""Runs a command with a client, and turns its errors and signals into exit codes."""
+"""Decorators that give a command a client, and convert errors and signals to exit codes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def errors_as_exits() -> Iterator[None]:
         raise Stop(exit_codes.BAD_USE, f"{error.object!r} is not UTF-8") from None
     except BrokenPipeError:
         raise
-    except OSError as error:  # for example, the disk of the output is full
+    except OSError as error:  # for example, stdout is a file on a full disk
         place = "" if error.filename is None else f"{error.filename}: "
         raise Stop(exit_codes.FAILED, f"{place}{error.strerror or error}") from None
     except KeyboardInterrupt:
@@ -36,7 +36,7 @@ def errors_as_exits() -> Iterator[None]:
 
 
 def _explained(error: UringError) -> str:
-    """Return the text of an error, and why no token was sent if that is its cause."""
+    """Return the error message.  For Unauthorized, add why no token was sent, if that is known."""
     context = click.get_current_context(silent=True)
     settings = context.find_object(Settings) if context else None
     if isinstance(error, Unauthorized) and settings and (reason := settings.why_no_token()):
@@ -47,7 +47,8 @@ def _explained(error: UringError) -> str:
 def on_signals(handler: Callable[[int], object]) -> None:
     """Call ``handler`` for the signals that ask this process to exit."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # nohup and the & of a shell ignore a signal, and child processes must inherit that.
+        # Leave an ignored SIGINT or SIGHUP ignored (from nohup or a shell's &), so that child
+        # processes inherit that.
         if number == signal.SIGTERM or signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda number, frame: handler(number))
 
@@ -58,7 +59,7 @@ def _interrupt(number: int) -> None:
 
 
 def with_settings(act: Callable[..., None]) -> Callable[..., None]:
-    """Let click call ``act(settings, ...)``.  SIGTERM and SIGHUP interrupt it as Ctrl-C does."""
+    """Decorate a command to receive ``settings``, and to treat SIGTERM and SIGHUP like Ctrl-C."""
 
     @click.pass_obj
     @functools.wraps(act)
@@ -71,7 +72,7 @@ def with_settings(act: Callable[..., None]) -> Callable[..., None]:
 
 
 def with_client(act: Callable[..., None]) -> Callable[..., None]:
-    """Let click call ``act(client, settings, ...)``."""
+    """Decorate a command to receive a blocking ``client`` and ``settings``."""
 
     @with_settings
     @functools.wraps(act)

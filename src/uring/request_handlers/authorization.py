@@ -231,9 +231,7 @@ class Guard:
         return self.engine.is_member
 
     def is_finished(self, call: Call) -> bool:
-        """See Engine.  No permission is required, because the call may have removed its
-        own token.
-        """
+        """Needs no permission, because the call may have removed its own token.  See Engine."""
         return self.engine.is_finished(call)
 
     def position(self) -> Position:

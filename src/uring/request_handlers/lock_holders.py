@@ -99,8 +99,9 @@ def _queue_to_json(engine: Engine, queue: Queue) -> dict[str, Any]:
 
 
 def _with_age(engine: Engine, turn: Turn, held: bytes | None) -> dict[str, Any]:
-    """Return a turn as JSON, with the seconds it has held the lock ``held`` (or waited,
-    if None).
+    """Return a holder or waiter as JSON, including how long it has held or waited.
+
+    ``held`` is the lock's name for a holder, and None for a waiter.
     """
     lease = turn.item.lease
     seconds, is_exact = engine.held_since(lease, held) if lease else (0.0, False)

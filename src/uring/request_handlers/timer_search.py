@@ -146,9 +146,7 @@ class _Scan:
 
     @property
     def _indexes_behind(self) -> list[str]:
-        """The due-time indexes that can contain timers in the requested late, limited or paused
-        state.
-        """
+        """The due-time indexes to search for late, limited or paused timers."""
         limits = self.limits
         if limits is None or limits.is_paused != (self.search.state == "paused"):
             return []

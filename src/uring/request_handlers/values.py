@@ -23,9 +23,7 @@ def text_or_base64(value: bytes) -> str | dict[str, bytes]:
 
 
 def key_name(key: str | bytes) -> bytes:
-    """Return the internal name for a client's key.  Raises BadRequest if it is empty or
-    too long.
-    """
+    """Return the internal name for a client's key.  Raises BadRequest for an invalid length."""
     name = CLIENT + (key.encode() if isinstance(key, str) else key)
     if not 1 < len(name) <= KEY_BYTES_MAX + 1:
         raise BadRequest(f"a key must have 1 to {KEY_BYTES_MAX} bytes")

@@ -1,4 +1,5 @@
-"""One module for each command or group, named as the user types it.
+"""One module per command or command group, named after the command.
 
-Start with ``get.py``, a typical one.  A name that Python reserves ends with an underscore.
+Start with ``get.py``, a typical example.  Names that clash with a Python keyword or builtin have a
+trailing underscore.
 """

@@ -26,7 +26,7 @@ from uring.server import restore as restoring
 
 MIB = 1024 * 1024
 RESERVE = 128 * MIB
-"""Space that remains free on the disk, because a node that uses the same disk needs it."""
+"""Bytes to leave free on the backup's disk, because a node on the same disk may need them."""
 
 
 @contextmanager
@@ -97,9 +97,9 @@ def by_progress(results: Sequence[ProbeResult]) -> tuple[list[str], dict[str, Ex
 
 
 def _existing(path: Path) -> Manifest | None:
-    """Return the manifest of the backup at ``path``; None if there is none, or if it is damaged.
+    """Return the manifest of the backup at ``path``, or None if it is missing or damaged.
 
-    Raises UsageError if the file is something else.
+    Raises UsageError if the file exists but is not a backup.
     """
     if not path.exists():
         return None

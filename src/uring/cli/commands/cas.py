@@ -19,7 +19,8 @@ from uring.client.sync import Client
 @with_client
 def cas(client: Client, settings: Settings, key: str, value: str, check: str | None) -> None:
     """Compare and swap: store VALUE under KEY only if KEY has the expected value."""
-    f"{check}{value}".encode()  # raises UnicodeEncodeError: the request is JSON
+    # The request is JSON, so fail early with UnicodeEncodeError if an argument is not UTF-8.
+    f"{check}{value}".encode()
     swap = client.cas(key, check, value)
     show(settings, {"key": key, "stored": swap.stored, "current": swap.current})
     if not swap.stored:

@@ -34,7 +34,7 @@ REFUSED_SHOWN = 20
 
 @define
 class Copy:
-    """A repeatable copy.  After the first pass, each pass transfers only what has changed."""
+    """Copies one key prefix.  After the first pass, each pass transfers only the changes."""
 
     _reader: EtcdClient
     _writer: EtcdClient
@@ -42,15 +42,15 @@ class Copy:
     """The prefix of the keys to copy, as stored at the source."""
     _target: bytes
     _prefix: bytes = b""
-    """The part of ``_source`` that is visible to clients."""
+    """The part of ``_source`` that clients see, without uring's internal prefix."""
     _known: dict[bytes, int] = field(factory=dict, init=False)
-    """The keys that were copied, with the revisions of their last changes."""
+    """Maps each copied key to the source's modification revision when it was copied."""
     changed: int = field(default=0, init=False)
     leased: int = field(default=0, init=False)
     owners: int = field(default=0, init=False)
-    """The number of keys that were left out because they assign partitions to workers."""
+    """The number of keys that were skipped because they assign partitions to workers."""
     refused: dict[bytes, str] = field(factory=dict, init=False)
-    """The keys that the target cannot store, with the reasons."""
+    """Maps each key that the target rejected to the error message."""
 
     def run(self, advance: Callable[[int], object] = lambda keys: None) -> None:
         """Copy what has changed, calling ``advance`` with the number of keys in each page."""
@@ -64,7 +64,8 @@ class Copy:
             present |= {each.key: each.mod_revision for each in items}
             changed = [each for each in items if self._known.get(each.key) != each.mod_revision]
             for batch in _batches(changed):
-                # If this pass is interrupted, the next one must copy or delete these keys.
+                # Record the keys with revision 0 first.  If this pass is interrupted, the next one
+                # then copies or deletes them.
                 self._known |= dict.fromkeys((each.key for each in batch), 0)
                 self._store(batch)
             advance(len(page))
@@ -79,15 +80,17 @@ class Copy:
     def _delete(self, keys: list[bytes]) -> None:
         try:
             self._writer.delete(self._target, keys)
-        except BadRequest:  # etcd may have a lower limit for the operations of a transaction
+        # Etcd may allow fewer operations per transaction, so retry one key at a time.
+        except BadRequest:
             if len(keys) > 1:
                 for key in keys:
                     self._delete([key])
-            elif self._prefix + keys[0] not in self.refused:  # the key itself may be too long
+            # A key that the target rejected, perhaps as too long, cannot be deleted either.
+            elif self._prefix + keys[0] not in self.refused:
                 raise
 
     def _store(self, batch: list[KeyValue]) -> None:
-        """Store keys, and note those that exceed a limit of the target."""
+        """Store a batch, and record any keys that exceed the target's limits in ``refused``."""
         try:
             self._writer.put(self._target, batch)
         except BadRequest as error:
@@ -108,7 +111,7 @@ def _assigns_work(key: bytes) -> bool:
 
 
 def _batches(items: list[KeyValue]) -> Iterator[list[KeyValue]]:
-    """Yield the keys of a page in parts that fit into a request."""
+    """Split a page of keys into batches that each fit into one request."""
     batch = list[KeyValue]()
     size = 0
     for item in items:
@@ -152,7 +155,7 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
         return
     try:
         has_others = reader.has_keys(b"") and not reader.has_keys(reader.keys.removesuffix(b"kv/"))
-    except Forbidden:  # this user may read only the prefix
+    except Forbidden:  # This login may read only uring's prefix.
         return
     if has_others:
         raise Stop(
@@ -228,7 +231,7 @@ def copy(
 
 
 def _report(settings: Settings, copies: list[Copy], why_lower: str) -> None:
-    """Print the result.  Raises Stop if keys are missing at the target."""
+    """Print the result.  Raises Stop if the target rejected any keys."""
     copied, leased, owners = (
         sum(getattr(each, name) for each in copies) for name in ("changed", "leased", "owners")
     )

@@ -28,7 +28,7 @@ _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.
 
 
 class CommandFailed(Exception):
-    """The exit code of the command was not 0."""
+    """The scheduled command exited with a nonzero code."""
 
 
 @click.command()
@@ -111,7 +111,8 @@ def cron(
         with tail.pipes() if keep_output else nullcontext((None, None)) as output:
             code = run_command(run, options["ttl"], command, variables, SimpleQueue(), output)
         if code in _STOPPED and signals:
-            raise threaded.ThreadedRuntime.Cancelled  # another process retries the run
+            # Cancel the run instead of failing it, so that another process retries it.
+            raise threaded.ThreadedRuntime.Cancelled
         if code:
             error = CommandFailed(f"{command[0]} failed with exit code {code}")
             if tail.text:
@@ -123,7 +124,7 @@ def cron(
 
 
 class _OneLine(logging.Formatter):
-    """Shows the message of an exception instead of its traceback."""
+    """A log formatter that shows an exception's message instead of its traceback."""
 
     def format(self, record: logging.LogRecord) -> str:
         reason = f": {record.exc_info[1]}" if record.exc_info and record.exc_info[1] else ""

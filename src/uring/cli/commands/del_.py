@@ -46,7 +46,7 @@ def del_(
 
 
 async def remove_all(client: BaseClient, prefix: str) -> int:
-    """Remove every key that begins with ``prefix``; return how many there were."""
+    """Delete every key that starts with ``prefix``, and return how many were deleted."""
     removed = 0
     while True:
         page = await client.page(prefix, None, _PAGE)
@@ -56,7 +56,7 @@ async def remove_all(client: BaseClient, prefix: str) -> int:
         for item in page.items:
             if isinstance(key_to_json(item.key), str):
                 deletes.append(("Delete", {"key": item.key}))
-            else:  # only a transaction takes this key
+            else:  # Only transactions accept keys that are not UTF-8.
                 removed += (await client.txn(then=[delete_op(item.key)])).results[0] is not None
         for reply in await client.batch(deletes) if deletes else ():
             reply.expect(200, 404)

@@ -20,10 +20,10 @@ from uring.core.diagnosis.findings import Finding, ordered
 from uring.core.diagnosis.procfs import Machine
 
 AGAIN_SECONDS = 1.5
-"""The pause between two probes.  Members report once a second."""
+"""The delay between rounds of probes, chosen because members report their state once a second."""
 PROBES_MAX = 3
 DEPTH_MAX = 2
-"""How far to follow the addresses that nodes report."""
+"""How many hops to follow from the given endpoints to the addresses that nodes report."""
 
 
 @click.command(

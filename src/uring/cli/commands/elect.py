@@ -49,7 +49,7 @@ def elect(
     elif value is not None:
         raise click.UsageError("--listen only prints the leader: omit VALUE")
     elif listen:
-        with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
+        with suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to exit.
             for leader in election.observe():
                 _show(leader, settings)
     else:

@@ -50,7 +50,8 @@ class Export:
                 is_running = ephemeral_keys.is_running(key_bytes(item.key), item.lease)
                 if is_running and not self._includes_running:
                     self.left_out += 1
-                elif not item.lease or item.lease in ttls:  # otherwise, the key has just expired
+                # Skip a key whose lease has just expired.
+                elif not item.lease or item.lease in ttls:
                     value = rate_limits.portable_value(item.key, item.value, item.version)
                     record = Record(item.key, value, ttls.get(item.lease))
                     is_clear = record.is_running() == is_running
@@ -107,7 +108,7 @@ async def _print(records: AsyncIterator[Record]) -> None:
         async for record in records:
             if is_terminal:
                 show_json(record.json())
-            else:  # without a system call for each line
+            else:  # Use buffered writes to avoid a system call per line.
                 sys.stdout.buffer.write(msgspec.json.encode(record.json()) + b"\n")
             advance(1)
         sys.stdout.buffer.flush()

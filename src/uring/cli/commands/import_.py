@@ -74,7 +74,7 @@ def import_(client: Client, settings: Settings, file: IO[bytes], include_running
 
 
 def _size(file: IO[bytes]) -> int | None:
-    """Return the size of a file; None for a pipe."""
+    """Return the size of a regular file, or None for a pipe or terminal."""
     with suppress(OSError):
         status = os.fstat(file.fileno())
         return status.st_size if stat.S_ISREG(status.st_mode) else None

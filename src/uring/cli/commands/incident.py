@@ -19,7 +19,7 @@ from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
 
 DAY_SECONDS = 86_400
-"""Nodes keep events for one day."""
+"""The longest period that a report can cover, because nodes keep events for one day."""
 
 
 @click.command()

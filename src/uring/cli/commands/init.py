@@ -248,7 +248,8 @@ def _add(
     node_id = folder.add_node(address, node_id, names, lifetime)
     instructions.added(folder, node_id, address)
     founder = folder.introduce_to_founder(address)
-    if founder and not isinstance(folder, ComposeFolder):  # whose nodes mount their folders
+    # Compose nodes mount their folders, so there is nothing to copy.
+    if founder and not isinstance(folder, ComposeFolder):
         instructions.founder_changed(founder)
     (endpoint,) = folder.endpoints({node_id: address})
     add = partial(installed_settings.add_endpoint, endpoint=f"https://{endpoint}")
@@ -267,7 +268,8 @@ def _distribute_certificates(folder: ClusterFolder, changes_settings: bool) -> N
 def _install_settings(folder: ClusterFolder) -> bool:
     try:
         return installed_settings.install(folder.admin, Path(default_path()))
-    except OSError:  # such as a home that cannot be written; the output shows the alternative
+    # For example, the home directory is read-only.  The instructions then explain URING_SETTINGS.
+    except OSError:
         return False
 
 
@@ -277,8 +279,9 @@ def _change_settings(
     change: Callable[[Path], None],
     pattern: str = "admin/config.toml",
 ) -> list[Path]:
-    """Apply ``change`` to the folder's settings files, and to the user's for the same cluster.
+    """Apply ``change`` to the settings files in ``folder`` that match ``pattern``.
 
+    With ``also_installed``, also change the user's own settings if they are for this cluster.
     Return the files that were changed.
     """
     files = sorted(folder.path.glob(pattern))

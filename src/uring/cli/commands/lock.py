@@ -77,16 +77,18 @@ def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None:
     """Acquire the lock, run the command, and release the lock; exit with the command's code."""
     if command:
         require_executable(command[0])
-    logging.getLogger("uring.client").setLevel(logging.ERROR)  # a loss is reported below
+    # Suppress the client's warning about a lost lock, which is reported below instead.
+    logging.getLogger("uring.client").setLevel(logging.ERROR)
     code = exit_codes.OK
     try:
         with lock:
             if command:
                 signals: SimpleQueue[int] = SimpleQueue()
-                on_signals(signals.put)  # the lock is kept until the command has exited
+                # Queue signals instead of exiting, to hold the lock until the command has exited.
+                on_signals(signals.put)
                 code = run_command(lock, lock.ttl, command, {}, signals)
             else:
-                with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
+                with suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to exit.
                     show(
                         settings, {"key": lock.key, "token": lock.token}, f"{lock.key} {lock.token}"
                     )

@@ -82,7 +82,10 @@ def _rows(lock: dict[str, Any]) -> Iterator[tuple[Any, ...]]:
 
 
 def _process(turn: dict[str, Any]) -> str:
-    """Describe a holder or waiter by its value, or by its key if empty or not a lock key."""
+    """Describe a holder or waiter by its stored value.
+
+    Fall back to its key if the value is empty or the key is not a regular lock key.
+    """
     key = key_bytes(key_from_json(turn["key"]))
     if turn["value"] and is_lock_key(key, turn["lease"] or 0):
         return str(turn["value"])

@@ -54,7 +54,7 @@ def list_(settings: Settings) -> None:
         each["leader"] = "leader" if each["leader"] else ""
     rows = [tuple(each.values()) for each in shown]
     show_table(rows, "id", "address", "vote", "role", "answers", "supports")
-    # Nodes of every release have the fields "feature_level*", the earlier name of the version.
+    # "feature_level" is the old name for the cluster version.  Every release's nodes report it.
     if waits_for := status.get("feature_level_waits_for"):
         names = ", ".join(map(str, waits_for))
         click.echo(
@@ -66,7 +66,7 @@ def list_(settings: Settings) -> None:
 
 
 def _cluster(settings: Settings) -> Cluster:
-    """Ask all endpoints, and then all members that they report.  Raises Stop."""
+    """Probe the endpoints and the members they report, and return the cluster.  Raises Stop."""
     results = probe_all(settings, settings.nodes, depth=1, brief=True)
     clusters = ClusterView(results).named
     if clusters:

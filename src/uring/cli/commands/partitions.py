@@ -77,7 +77,7 @@ def show_(client: Client, settings: Settings, name: str) -> None:
     columns |= {"pid": "pid", "started": "started"}
     if found.get("balance") == "load":
         columns |= {"measured": "measured_load", "fullness": "fullness"}
-    # Balancing by load scatters the partitions of a worker over hundreds of ranges.
+    # Balancing by load can scatter a worker's partitions over hundreds of ranges, so truncate them.
     text = _shortened if found.get("balance") == "load" else as_text
     workers = (
         {**each, "text": text(each["ranges"]), "started": local_time(each.get("started_at"))}

@@ -96,8 +96,8 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 @with_client
 def abandon(client: Client, settings: Settings, node: str) -> None:
     """Remove a dead node and reassign its vnodes without their data."""
-    taken = client.abandon_ring_node(node)  # refused if its process is running
-    with suppress(NotFound):  # it was removed before, or has no more vnodes
+    taken = client.abandon_ring_node(node)  # This fails if the node's process is still running.
+    with suppress(NotFound):  # The node may already be removed, or have no vnodes left.
         client.remove_ring_node(node)
         taken += client.abandon_ring_node(node)
     show(settings, {"node": node, "vnodes": taken}, f"{taken} vnodes have a new owner")

@@ -1,4 +1,9 @@
-"""The command ``uring run``, whose witness also serves ``lock``, ``elect`` and ``cron``."""
+"""The command ``uring run``, which runs a program under a *witness*.
+
+A witness is a small process that monitors a worker and revokes its leases when it dies.  Here it is
+the program's parent, so it also forwards signals and reaps orphans.  ``lock``, ``elect`` and
+``cron`` use one for that purpose when they run as PID 1.
+"""
 
 from __future__ import annotations
 

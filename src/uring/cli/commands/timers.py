@@ -121,7 +121,8 @@ def list_(
         for row, timer in zip(rows, found, strict=True):
             row.insert(1, timer.concurrency_key)
     show_table(rows, *heads)
-    if not (prefix or failed or len(found) == limit):  # only then are the backlogs complete
+    # Backlogs can be computed only from a complete, unfiltered list.
+    if not (prefix or failed or len(found) == limit):
         due = Counter(
             it.concurrency_key for it in found if it.concurrency_key and workers.is_due(it)
         )
@@ -278,7 +279,7 @@ def set_many(
 
 
 def _parse_options(options: Any) -> None:
-    """Convert the durations and the time in the options of one timer."""
+    """Parse the durations and the time in one timer's options, in place."""
     if not isinstance(options, dict):
         raise ValueError('its options must be an object, such as {"after": 60}')
     for name in ("after", "every"):
@@ -386,7 +387,7 @@ def _show_backlogs(sets: Iterable[dict[str, Any]]) -> None:
     rows = [
         (each["name"], *map(backlog.get, columns))
         for each in sets
-        for backlog in each.get("backlogs", ())  # nodes before 0.6 have none
+        for backlog in each.get("backlogs", ())  # nodes before 0.6 omit this field
     ]
     if rows:
         click.echo()

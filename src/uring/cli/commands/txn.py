@@ -23,11 +23,12 @@ _PARTS = ("compare", "then", "else")
 
 
 def _parts(body: Any, name: str) -> list[Any]:
-    """Return the three lists of a transaction."""
+    """Validate a transaction's JSON, and return its compare, then and else lists."""
     if not isinstance(body, dict):
         raise InputError(name, 'this is not a transaction; use the form {"then": [...]}')
     for field, part in body.items():
-        # A warning is not enough: without a misspelt "compare", the operations would always run.
+        # This must be an error: if "compare" were misspelled, the operations would run
+        # unconditionally.
         if field not in _PARTS:
             raise InputError(
                 name, f"a transaction has no {quoted(field)}{suggestion(field, _PARTS)}"

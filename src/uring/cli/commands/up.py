@@ -74,10 +74,12 @@ def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> No
         try:
             if folder.exists:
                 _continue_secure(folder, port)
-                port = 0  # the files have the ports
+                port = 0  # Unused: the existing configuration files specify the ports.
             else:
                 if port is None:
-                    with suppress(OSError):  # then two that start at once may choose the same ports
+                    # The lock keeps two clusters that start together from choosing the same ports.
+                    # Continue without it if it is unavailable.
+                    with suppress(OSError):
                         choosing.callback(os.close, lock_ports())
                     port = _free_port()
                 require_free(HOST, range(port, port + NODES))
@@ -136,7 +138,7 @@ def _url(endpoint: str) -> str:
 
 
 def _free_port() -> int:
-    """Return the first of several consecutive free ports.  Raises PortTaken if there are none."""
+    """Return the first of NODES consecutive free ports.  Raises PortTaken if there are none."""
     for port in range(_FIRST_PORT, _LAST_PORT, 10):
         with suppress(PortTaken):
             require_free(HOST, range(port, port + NODES))
@@ -145,11 +147,12 @@ def _free_port() -> int:
 
 
 def _explain(cluster: Cluster, settings: Settings) -> None:
-    """Print what to do with the cluster."""
+    """Print the cluster's addresses and some commands to try."""
     program = _program()
     first = cluster.scheme + cluster.servers[0].address
     files = {"--ca": cluster.ca, "--token-file": cluster.token_file}
-    if settings.endpoints:  # without options, the commands would go to another cluster
+    # The configured endpoints belong to another cluster, so the examples need explicit options.
+    if settings.endpoints:
         options = [word for name, file in files.items() if file for word in (name, file)]
         program += " " + shlex.join(["-e", first, *options])
     access = f"Authority:  {cluster.ca}\nToken:      {cluster.token_file}\n" if cluster.ca else ""
@@ -191,8 +194,9 @@ def run_cluster(
     """
 
     async def session(reactor: Any) -> None:
-        await deferLater(reactor, 0)  # the reactor has to run before it can be stopped by a signal
-        # A shell may have set SIGINT to be ignored.
+        # Wait for the reactor to start, because a signal cannot stop it before then.
+        await deferLater(reactor, 0)
+        # Handle SIGINT like SIGTERM, even if the shell started us with SIGINT ignored.
         signal.signal(signal.SIGINT, signal.getsignal(signal.SIGTERM))
         cluster = make(reactor)
         try:
@@ -246,9 +250,10 @@ def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
             raise SystemExit(problem.exit_code) from None
         except CancelledError:
             raise SystemExit(exit_codes.INTERRUPTED) from None
-        except BrokenPipeError:  # for example, "head" has ended
-            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # Python writes the rest when it exits
-            raise SystemExit(1) from None  # as click does without Twisted
+        except BrokenPipeError:  # for example, the output was piped into "head"
+            # Redirect stdout, or Python would fail again when it flushes on exit.
+            os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
+            raise SystemExit(1) from None  # the same exit code that click uses for a broken pipe
         finally:
             ended.callback(None)
 
@@ -259,12 +264,14 @@ def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
         def interrupt() -> Deferred[None]:
             """Let the command clean up before the reactor stops."""
             for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-                signal.signal(each, signal.SIG_IGN)  # the reactor cannot be stopped twice
+                # Ignore further signals, because the reactor cannot be stopped twice.
+                signal.signal(each, signal.SIG_IGN)
             running.cancel()
             return ended
 
         reactor.addSystemEventTrigger("before", "shutdown", interrupt)
-        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # otherwise, nohup has started us
+        # Stop on SIGHUP too, unless nohup has set it to be ignored.
+        if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:
             signal.signal(signal.SIGHUP, reactor.sigTerm)
         return running
 

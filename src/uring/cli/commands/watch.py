@@ -48,7 +48,7 @@ def watch(
     if not settings.json and sys.stderr.isatty():
         click.echo("Waiting for changes.  Ctrl-C stops.", err=True)
     seen = 0
-    with suppress(KeyboardInterrupt):  # Ctrl-C is the normal end
+    with suppress(KeyboardInterrupt):  # Ctrl-C is the normal way to exit.
         for news in client.watch(channel, prefix=prefix, start=start, snapshot=snapshot):
             if isinstance(news, Change):
                 seen += 1

@@ -1,5 +1,5 @@
-"""The helpers of ``uring doctor``.
+"""Helpers for ``uring doctor``.
 
-Start with ``report.py``, which prints the findings of :mod:`uring.core.diagnosis`.
-``local_node.py`` examines a node's ports and files on this machine.
+Start with ``report.py``, which prints the findings from :mod:`uring.core.diagnosis`.
+``local_node.py`` checks the ports and files of a node on this machine.
 """

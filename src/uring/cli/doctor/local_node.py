@@ -1,4 +1,4 @@
-"""Examines a node on this machine, whether it runs or not: its ports, files, and disk."""
+"""Checks the ports, files and disk of a node on this machine, whether or not it is running."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ INODES_MIN = 100
 
 
 def parse_command(words: Sequence[str]) -> Settings:
-    """Return the settings in a node's command line, which may begin with "twistd -n uring".
+    """Parse a node's command line, which may start with "twistd -n uring", into its settings.
 
     Raises ValueError.
     """
@@ -65,7 +65,7 @@ def parse_command(words: Sequence[str]) -> Settings:
 
 
 def endpoints(settings: Settings) -> list[str]:
-    """Return the addresses of the node and of its peers, for clients."""
+    """Return the client endpoints of the node and its peers."""
     found = []
     scheme = ""
     for endpoint in filter(None, (settings.endpoint, settings.http)):
@@ -77,7 +77,7 @@ def endpoints(settings: Settings) -> list[str]:
 
 
 def listener_of(machine: Machine, address: str) -> Process | None:
-    """Return the process that listens at ``address``, if that is an address of this machine."""
+    """Return the process that is listening on ``address``, if the address is on this machine."""
     host, port = parse(address) if is_address(address) else ("", 0)
     return machine.listener(host, port) if host and is_here(host) else None
 
@@ -93,12 +93,12 @@ class LocalNode:
 
     @property
     def address(self) -> str:
-        """The address of the node, without "https://"."""
+        """The node's address, without "https://"."""
         return plain(next(iter(endpoints(self.settings)), self.settings.endpoint))
 
     @property
     def name(self) -> str:
-        """The node in texts, as in the findings about its cluster."""
+        """The node's name in findings, in the same format that the cluster's diagnosis uses."""
         return f"node {self.settings.node_id} ({self.address})"
 
     @property
@@ -107,7 +107,10 @@ class LocalNode:
         return self.machine.lock_holder(self.path / LOCK)
 
     def examine(self, view: ClusterView, others: Sequence[Finding]) -> list[Finding]:
-        """Return the findings here and in the cluster (``others``).  Blocks for up to a second."""
+        """Check the local node, and merge its findings with the cluster's (``others``).
+
+        Blocks for up to a second.
+        """
         if self.path.is_dir() and not os.access(self.path, os.R_OK | os.X_OK):
             text = f"this user cannot read its data directory {self.path}"
             advice = "run the doctor as root, or as the user that the node runs as"
@@ -123,7 +126,7 @@ class LocalNode:
         found = own + [each for each in others if (each.kind, each.subject) != unreachable]
         if has_data(self.path) and is_exposed(self.path):
             found.append(data_exposed(self.name, str(self.path), "this machine"))
-        # If the node runs in a container, its process may be invisible.
+        # The process of a node in a container may not be visible, so also accept a response.
         there = view.at(self.address)
         runs = self.process is not None or (
             there is not None and there.answered and there.id == self.settings.node_id
@@ -140,7 +143,8 @@ class LocalNode:
             if not (settings.peers or settings.bootstrap or settings.initial_cluster):
                 start += " --peer HOST:PORT"
             restore = ""
-            if not settings.peers:  # no other node can have its data
+            # Without peers, a backup may be the only other copy of its data.
+            if not settings.peers:
                 restore = (
                     f"uring restore FILE --id {settings.node_id} --advertise "
                     f"{settings.advertise or self.address} --data-dir {place}  # if it was the "
@@ -168,7 +172,8 @@ class LocalNode:
 
     def _configuration(self) -> Iterator[Finding]:
         try:
-            secure(self.settings, reactor=None)  # it does not listen
+            # This only validates the TLS settings, so it needs no reactor.
+            secure(self.settings, reactor=None)
             advertised(self.settings.advertise or self.settings.endpoint)
         except (ValueError, OSError) as problem:
             advice = f"{self.settings.command} --check-config"
@@ -197,7 +202,7 @@ class LocalNode:
                 yield Finding(Kind.CONFIGURATION, format_address(*where), text, next=[advice])
 
     def _port_taken(self, view: ClusterView, host: str, port: int) -> Iterator[Finding]:
-        """Report the listener at a port, unless it is the node itself."""
+        """Report the process that is using a port, unless it is the node itself."""
         listener = self.machine.listener(host, port)
         process = self.process
         address = format_address(host, port)
@@ -205,7 +210,8 @@ class LocalNode:
         detail = ""
         if there is not None and there.answered:
             detail = f"node {there.id} of cluster {there.cluster or '(none)'} answers"
-        # A proxy may listen for the node, or its process may be invisible.
+        # Also accept a response with the node's ID: a proxy may own the port, or the process may
+        # not be visible.
         is_own = detail and there is not None and there.id == self.settings.node_id
         if process is None or not (is_own or (listener and listener.pid == process.pid)):
             yield port_taken(address, listener, detail)
@@ -213,7 +219,7 @@ class LocalNode:
     # -- the directory ---------------------------------------------------------------------------
 
     def _empty_directory(self, view: ClusterView) -> Iterator[Finding]:
-        """Report an empty directory if the cluster knows the node with data."""
+        """Report an empty data directory if the cluster expects this node to have data."""
         if has_data(self.path):
             return
         for cluster in view.named:
@@ -228,7 +234,7 @@ class LocalNode:
                 return
 
     def _old_format(self) -> Iterator[Finding]:
-        """Report a directory of format 1 that a start would not convert."""
+        """Report a format 1 data directory that the node could not convert on startup."""
         if self.process is None and (why := conversion_problem(self.path, self.settings.node_id)):
             text, _, advice = why.partition("; ")
             yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])

@@ -1,4 +1,4 @@
-"""Prints a diagnosis."""
+"""Prints the results of ``uring doctor``, as text or JSON."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _CONNECTING = {
     "key_file": "--key",
     "token_file": "--token-file",
 }
-"""The options for connections, by their fields in Settings."""
+"""Maps each connection-related Settings field to its command line option."""
 _WITHOUT_CLUSTER = ("uring init ", "uring restore ", "uring doctor --")
 
 
@@ -54,7 +54,7 @@ def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding
 
 
 def _with_options(settings: Settings, advice: str) -> str:
-    """Return a command with the options that the doctor itself needed to reach the cluster."""
+    """Add the doctor's own connection options to a suggested command, so that it runs as shown."""
     if not advice.startswith("uring ") or advice.startswith(_WITHOUT_CLUSTER):
         return advice
     words = advice.partition("  #")[0].split()
@@ -88,7 +88,8 @@ def _cluster(cluster: Cluster) -> dict[str, Any]:
 def _show_text(view: ClusterView, findings: list[Finding]) -> None:
     ahead = clocks(view)
     for cluster in view.clusters:
-        if any(each.status.get("engine") for each in cluster.results):  # it has no members
+        # A cluster that stores its data in etcd has no members to list.
+        if any(each.status.get("engine") for each in cluster.results):
             click.echo(f"cluster {cluster.id}: the data is in etcd\n")
             continue
         members = len(cluster.members)

@@ -1,4 +1,4 @@
-"""The helpers of ``uring export`` and ``uring import``.
+"""Helpers for ``uring export`` and ``uring import``.
 
-Start with ``file_format.py``.
+Start with ``file_format.py``, which defines the records that both commands use.
 """

@@ -1,4 +1,4 @@
-"""Creates and reads many leases with few requests."""
+"""Grants and reads leases in batches, to save requests."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ _REMEMBERED_MAX = 10_000
 
 @define
 class BulkLeases:
-    """The leases of one call must fit into one list of commands."""
+    """Each method sends one batch, so the caller must stay within the batch size limit."""
 
     _client: BaseClient
     _ttls: dict[int, float] = field(factory=dict, init=False)
 
     async def grant(self, ttls: Iterable[float]) -> dict[float, int]:
-        """Return a new lease for each different TTL."""
+        """Grant one lease per distinct TTL, and return the lease IDs by TTL."""
         leases = {}
         for ttl, data in (await self._ask("Grant", "ttl", ttls)).items():
             leases[ttl] = await self._client.grant(ttl) if data is None else int(data["id"])
         return leases
 
     async def ttls(self, leases: Iterable[int]) -> dict[int, float]:
-        """Return the TTLs of the leases that have not ended."""
+        """Return the TTL of each lease, omitting leases that no longer exist."""
         wanted = [lease for lease in leases if lease]
         if len(self._ttls) > _REMEMBERED_MAX:
             self._ttls.clear()
@@ -41,9 +41,10 @@ class BulkLeases:
         return {lease: self._ttls[lease] for lease in wanted if lease in self._ttls}
 
     async def _ask(self, command: str, name: str, values: Iterable[Any]) -> dict[Any, Any]:
-        """Return the result of a command for each value; None where it must be sent alone.
+        """Run ``command`` for each value in one batch, and return the results by value.
 
-        Unlike a list, a single command is repeated after a failure, and has an error of its own.
+        A result of None means that the caller must send that command on its own.  Unlike a batch, a
+        single command is retried after a failure and raises a specific error.
         """
         results = dict.fromkeys(values)
         if len(results) > 1:

@@ -1,4 +1,4 @@
-"""The format of ``uring export`` and ``uring import``: one JSON object for each key."""
+"""The file format of ``uring export`` and ``uring import``: one JSON object per key."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ class Record:
     value: Value
     ttl: float | None = None
     running: bool | None = None
-    """Whether the key stands for a process; None if its name and its TTL tell that."""
+    """Whether the key belongs to a running process, such as a lock holder or a worker.  None means
+    that this can be inferred from the key's name and TTL."""
     place: Place = field(default=(0, 0), eq=False)
-    """Its line in a file, and its column if it does not begin the line."""
+    """The record's (line, column) in the file.  The column is 0 if the record starts the line."""
 
     def is_running(self) -> bool:
         key = key_bytes(self.key)
@@ -52,7 +53,7 @@ class Record:
 def read_records(
     stream: IO[bytes], name: str = "", warn: Callable[[str], object] = lambda text: None
 ) -> Iterator[Record]:
-    """Yield the records in a file.  Raises InputError at the first one that is not valid.
+    """Yield the records in a file.  Raises InputError at the first invalid record.
 
     ``warn`` is called once for each unknown field.
     """

@@ -1,4 +1,4 @@
-"""Stores the records of ``uring import``, many in each transaction."""
+"""Stores the records for ``uring import``, batched into transactions."""
 
 from __future__ import annotations
 
@@ -23,40 +23,45 @@ from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.utils.inputs.files import InputError
 
 BATCH_BYTES_MAX = 256 * 1024
-"""As JSON, a text can be six times as long, and must still fit into a request."""
+"""The data size per transaction.  It fits into a request even if JSON escaping makes it
+6x larger."""
 GROUP_RECORDS_MAX = 1024
 GROUP_BYTES_MAX = 4 * BATCH_BYTES_MAX
-"""The records of a group that have the same TTL share one lease.  A lease for each key would be
-slow, and a cluster has at most LEASES_MAX."""
+"""The data size per group of records.  Within a group, records with the same TTL share a lease,
+because one lease per key would be slow and a cluster has at most LEASES_MAX."""
 
 
 @define
 class Import:
-    """Stores records in their order, and never disturbs a process that runs in the cluster."""
+    """Stores records in order, without disturbing processes that are using the cluster."""
 
     _client: BaseClient
     _includes_running: bool = False
     _name: str = ""
-    """The file, for messages."""
+    """The input file's name, for error messages."""
     _advance: Callable[[int], None] = lambda keys: None
     stored: int = field(default=0, init=False)
     left_out: int = field(default=0, init=False)
     kept_timers: int = field(default=0, init=False)
-    """The number of timers that were not stored, because the cluster has them."""
+    """The number of timers that were skipped because they already exist in the cluster."""
     _timers: TimerImport = field(factory=TimerImport, init=False)
     _group: dict[str, Record] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
     _sending: Sequence[Record] = field(default=(), init=False)
-    """The records of the present request."""
+    """The records in the request that is in flight."""
     _leases: BulkLeases = field(init=False)
     _finds_leases: bool = field(default=False, init=False)
-    """Whether the last keys with a TTL existed with a lease, so that the next ones probably do."""
+    """Whether the last batch with TTLs found existing leased keys.  If so, the next probably will
+    too."""
 
     def __attrs_post_init__(self) -> None:
         self._leases = BulkLeases(self._client)
 
     async def run(self, records: Iterable[Record]) -> None:
-        """Raises Stop with the place, the cause, and the number of keys that were stored."""
+        """Import ``records``.
+
+        On failure, raises Stop with the file position, the cause, and the number of keys stored.
+        """
         try:
             try:
                 for record in records:
@@ -83,7 +88,7 @@ class Import:
                 await self._send_group()
             self._count(self._includes_running and await self._store_running(record))
         elif record.key.startswith(CRASHES):
-            pass  # the crashes of other processes say nothing about the present ones
+            pass  # Skip crash records: they describe other processes, not those running here.
         elif self._timers.take(record):
             if self._timers.is_full:
                 await self._send_timers()
@@ -95,7 +100,9 @@ class Import:
             self._group[record.key] = record
             self._size += _size(record)
             is_full = self._size >= GROUP_BYTES_MAX or len(self._group) == GROUP_RECORDS_MAX
-            if is_full or is_pause(record):  # the set's timers follow, and must not start
+            # Store a timer set's pause key right away, so that the timers that follow it do not
+            # start.
+            if is_full or is_pause(record):
                 await self._send_group()
 
     def _count(self, is_stored: bool, keys: int = 1) -> None:
@@ -105,8 +112,8 @@ class Import:
         self._advance(keys * is_stored)
 
     async def _used_by_workers(self, record: Record) -> Item | None:
-        """Return the present key if running workers depend on its value."""
-        if not isinstance(key_to_json(record.key), str):  # the names of partitions are texts
+        """Return the existing key if running partition workers depend on it, or None."""
+        if not isinstance(key_to_json(record.key), str):  # Partition keys are always UTF-8.
             return None
         workers = partitions.workers_that_use(record.key.encode())
         if workers is None or not (await self._client.page(workers.decode(), limit=1)).items:
@@ -114,7 +121,10 @@ class Import:
         return await self._client.look(record.key)
 
     async def _store_running(self, record: Record) -> bool:
-        """Store the key of a process unless it, or its worker, is there; tell whether it was."""
+        """Store a running process's key, unless that key or its worker's key already exists.
+
+        Return whether the key was stored.
+        """
         self._sending = [record]
         worker = partitions.worker_of(key_bytes(record.key)).decode(errors="surrogateescape")
         keys = dict.fromkeys((record.key, worker))
@@ -123,7 +133,10 @@ class Import:
         return (await self._client.txn(absent, [put_op(record.key, record.value, lease)])).succeeded
 
     async def _store_progress(self, record: Record, progress: tuple[int, ...]) -> bool:
-        """Store a key of a schedule unless that has come further; tell whether it was."""
+        """Store a schedule's key, unless the cluster's copy has progressed further.
+
+        Return whether the key was stored.
+        """
         self._sending = [record]
         revision = 0
         while True:
@@ -154,16 +167,18 @@ class Import:
             await self._send(batch, new)
 
     async def _send(self, batch: Sequence[Record], new: dict[float, int]) -> None:
-        """Store a batch.  ``new`` has the leases that were created for its group, by their TTL."""
+        """Store a batch.  ``new`` maps TTLs to the leases already granted for the batch's group."""
         try:
             await self._store(batch, new)
-        except (NotFound, Conflict):  # a lease has just ended, or can have no more keys
+        # A lease has just expired or has reached its key limit, so retry with fresh leases.
+        except (NotFound, Conflict):
             new.clear()
             await self._store(batch, new, keeps_leases=False)
         except (BadRequest, Forbidden):
             if len(batch) == 1:
                 raise
-            for record in batch:  # to name the one that is refused, and to store those before it
+            # Retry one by one, to identify the rejected record and store the ones before it.
+            for record in batch:
                 await self._send([record], new)
 
     async def _store(
@@ -172,7 +187,8 @@ class Import:
         self._sending = batch
         timed = [each for each in batch if each.ttl is not None]
         if timed and not (self._finds_leases or _size(batch[0]) > BATCH_BYTES_MAX):
-            # Usually none of the keys has a lease.  A comparison finds that out without a request.
+            # Usually none of the keys has a lease yet.  Checking that in the transaction saves a
+            # read.
             unleased = [compare(each.key, "lease", 0) for each in timed]
             puts = await self._puts(batch, {}, new)
             if (await self._client.txn(unleased, [put_op(*each) for each in puts])).succeeded:
@@ -180,7 +196,8 @@ class Import:
                 return
         present = await self._present_leases(timed)
         locks = {key for key in present if ephemeral_keys.is_running(key_bytes(key), present[key])}
-        # A process may be renewing the lease of a key.  With a new one, it would lose the key.
+        # Keep an existing lease that has the same TTL.  A process may be renewing it, and would
+        # lose its key if the key moved to a new lease.
         ttls = await self._leases.ttls(present.values()) if keeps_leases else {}
         kept = {
             each.key: present[each.key]
@@ -188,11 +205,14 @@ class Import:
             if ttls.get(present.get(each.key, 0)) == each.ttl
         }
         puts = await self._puts([each for each in batch if each.key not in locks], kept, new)
-        if puts and _size(batch[0]) > BATCH_BYTES_MAX:  # as JSON, it might not fit into a request
+        # A value this large might exceed the request limit once it is JSON-escaped.
+        if puts and _size(batch[0]) > BATCH_BYTES_MAX:
             ((key, value, lease),) = puts
             if isinstance(key_to_json(key), str):
                 await self._client.store(key, value, lease=lease)
-            else:  # only a transaction takes this key; in base64, the value fits
+            # Only transactions accept keys that are not UTF-8.  Send the value as base64 so that it
+            # fits.
+            else:
                 data = value.encode() if isinstance(value, str) else value
                 await self._client.txn(then=[put_op(key, data, lease)])
         elif puts:
@@ -201,7 +221,7 @@ class Import:
         self._count(False, len(locks))
 
     async def _present_leases(self, records: Sequence[Record]) -> dict[str, int]:
-        """Return the leases of those keys that exist with one."""
+        """Return the current lease ID of each record's key, for the keys that have a lease."""
         if not records:
             return {}
         found = await self._client.txn(then=[get_op(each.key) for each in records], repeatable=True)
@@ -212,7 +232,7 @@ class Import:
     async def _puts(
         self, batch: Sequence[Record], kept: Mapping[str, int], new: dict[float, int]
     ) -> list[tuple[str, str | bytes, int]]:
-        """Return the key, the value and the lease of each record, and create missing leases."""
+        """Return (key, value, lease ID) for each record, granting new leases as needed."""
         ttls = [each.ttl for each in batch if each.ttl is not None and each.key not in kept]
         new |= await self._leases.grant(ttl for ttl in ttls if ttl not in new)
         return [
@@ -222,12 +242,12 @@ class Import:
 
 
 def _size(record: Record) -> int:
-    """Return the characters of a record.  Its key can also be in a comparison."""
+    """Estimate a record's size in a request.  The key counts twice, as it may also be compared."""
     return 2 * len(record.key) + len(record.value)
 
 
 def _batches(records: Iterable[Record]) -> Iterator[list[Record]]:
-    """Divide records into transactions.  One that is too large for a transaction stays alone."""
+    """Split records into transaction-sized batches.  An oversized record gets its own batch."""
     batch: list[Record] = []
     size = 0
     for record in records:

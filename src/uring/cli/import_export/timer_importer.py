@@ -1,7 +1,7 @@
-"""Stores the timers of ``uring import``, each together with the keys of its indexes.
+"""Stores the timers for ``uring import``, rebuilding their index entries.
 
-The indexes in a file are not used: an export is not made at one moment, so a timer that was running
-or being set may have no key in them, and would never run.
+The index entries in the file are ignored.  An export is not an atomic snapshot, so a timer that was
+running or being set may be missing from the exported indexes, and would then never run.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.stored_json import Stored
 
 TIMERS_MAX = OPERATIONS_MAX // 4
-"""A timer has up to four keys."""
+"""The maximum number of timers per transaction.  Each timer needs up to four keys."""
 CHARACTERS_MAX = 128 * 1024
-"""With the last timer, the indexes and the comparisons, this fits into a request."""
+"""The size at which a batch is sent, leaving room for the last timer, indexes and comparisons."""
 
 _INDEXES: dict[str, type[Stored]] = {
     "due": timers.Entry,
@@ -46,7 +46,7 @@ class TimerImport:
 
     records: list[Record] = field(factory=list, init=False)
     _timers: dict[tuple[str, str], timers.Record] = field(factory=dict, init=False)
-    """By the names of the set and of the timer."""
+    """The collected timers, by (set name, timer name)."""
 
     @property
     def is_full(self) -> bool:
@@ -54,7 +54,10 @@ class TimerImport:
         return len(self.records) >= TIMERS_MAX or size >= CHARACTERS_MAX
 
     def take(self, record: Record) -> bool:
-        """Tell whether ``record`` belongs to a timer, and so must not be stored in another way."""
+        """Collect ``record`` if it is a timer, or drop it if it is an index entry.
+
+        Return False for any other record, which the caller must store itself.
+        """
         found = _KEY.fullmatch(record.key)
         if found is None or record.ttl is not None or not isinstance(key_to_json(record.key), str):
             return False
@@ -68,12 +71,14 @@ class TimerImport:
         return timer is not None
 
     async def store(self, client: BaseClient) -> tuple[int, int]:
-        """Store the timers that do not exist; return the numbers of new keys and of the others."""
+        """Store the timers that do not exist yet.  Return (keys written, timers skipped)."""
         new = [(timers.Keys(set_name), name, it) for (set_name, name), it in self._timers.items()]
         total = len(new)
         self.records = []
         self._timers = {}
-        claims: dict[str, int] = {}  # a cancelled timer with the same name may still be running
+        # The revisions of existing claims: a cancelled timer with the same name may still be
+        # running.
+        claims: dict[str, int] = {}
         while new:
             names = [key for keys, name, _ in new for key in (keys.timer + name, keys.run + name)]
             puts = [

@@ -1,5 +1,5 @@
-"""``uring incident``: the recent history of a cluster, for the post-mortem.
+"""Helpers for ``uring incident``, which reports a cluster's recent history for a postmortem.
 
-Start with ``report.py``, which merges the timelines and warnings of all nodes.  ``formats.py``
-prints the report as text, or as one HTML file (``page.html``).
+Start with ``report.py``, which merges all nodes' timelines and warnings.  ``formats.py`` renders
+the report as text, or as a single HTML file based on ``page.html``.
 """

@@ -1,4 +1,4 @@
-"""Formats the report of an incident as text, or as one HTML file without references to others."""
+"""Renders an incident report as text or as a self-contained HTML file."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def _date(seconds: float) -> str:
 
 
 def _time(report: Report, seconds: float) -> str:
-    """Return a time in tenths of a second, with the day if the report needs it."""
+    """Format a time to tenths of a second.  Include the date if the report spans several days."""
     shown = datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-5]
     return shown if _date(report.began)[:10] != _date(report.ended)[:10] else shown[11:]
 
 
 def _describe(report: Report, source: Source) -> str:
-    """Return the limits of a node's answer."""
+    """Describe any caveats about a node's data: no response, missing history, or clock skew."""
     if source.problem:
         return f"did not answer: {source.problem}"
     parts = []
@@ -41,7 +41,10 @@ def _describe(report: Report, source: Source) -> str:
 
 
 def _reporters(report: Report, event: Event) -> str:
-    """Return the nodes that report an event; nothing if these are all that answered."""
+    """List the nodes that reported an event.  Return "" if all responding nodes did.
+
+    A log message always lists its nodes.
+    """
     answered = {source.id for source in report.sources if not source.problem}
     if set(event.reported_by) == answered and event.kind not in LEVELS:
         return ""
@@ -113,7 +116,7 @@ def _event(report: Report, event: Event) -> str:
 
 
 def _lane(report: Report, node: int) -> str:
-    """Return the states of a node as a bar."""
+    """Render a node's states over time as an HTML timeline bar."""
     length = report.ended - report.began
     parts = []
     for span in spans(report, node):

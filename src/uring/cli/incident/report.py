@@ -1,4 +1,4 @@
-"""The history of a cluster, merged from the reports of its nodes."""
+"""Builds a cluster's history by merging the events that its nodes report."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ from uring.errors import UringError
 from uring.utils.runtime import threaded
 
 SAME_SECONDS = 5.0
-"""Events of several nodes within this time are the same event."""
+"""Identical events from different nodes are merged if they are at most this far apart."""
 LEVELS = {"warn": "warning", "error": "error", "critical": "error"}
-"""Kinds of events that are log messages, with their names in texts."""
+"""Maps the event kinds that are log levels to their display names."""
 
 
 @define
 class Event:
-    """One event; ``time`` is in seconds since 1970, by the clock of this machine."""
+    """One event.  ``time`` is a Unix timestamp according to this machine's clock."""
 
     time: float
     kind: str
-    """As in GET /cluster/timeline, or one of LEVELS."""
+    """An event kind from GET /cluster/timeline, or a log level from LEVELS."""
     text: str
     node: int | None
     """The node that the event is about, or that logged it; None for elections."""
@@ -41,26 +41,26 @@ class Source:
     name: str
     id: int
     problem: str = ""
-    """The reason why it did not answer."""
+    """Why the node did not respond; empty if it did."""
     clock_ahead: float = 0.0
-    """The offset of its clock, and of the times in its log, from this machine's, in seconds."""
+    """How many seconds the node's clock, and so its log timestamps, are ahead of this machine's."""
     remembers_since: float = 0.0
-    """The time from which on it has all events."""
+    """The Unix timestamp from which the node's event history is complete."""
 
 
 @define
 class Report:
-    """The events from ``began`` to ``ended``, in seconds since 1970, and the present problems."""
+    """The events between the Unix timestamps ``began`` and ``ended``, and the current problems."""
 
     title: str
     began: float
     ended: float
     sources: list[Source]
     events: list[Event]
-    """Oldest first."""
+    """The merged events, oldest first."""
     findings: list[Finding]
     leader: int | None = None
-    """The leader at the end."""
+    """The leader's node ID at the end of the period."""
 
     def json(self) -> dict[str, Any]:
         return {
@@ -86,7 +86,7 @@ class Report:
 def make_report(
     settings: Settings, view: ClusterView, findings: list[Finding], last: int
 ) -> Report:
-    """Ask every node in ``view`` for the last ``last`` seconds."""
+    """Build a report of the past ``last`` seconds by querying every node in ``view``."""
     results = [each for cluster in view.named for each in cluster.results]
     answers = threaded.run(gather(*(_ask(settings, result, last) for result in results)))
     sources = [source for source, _ in answers]
@@ -110,7 +110,7 @@ def make_report(
 
 
 async def _ask(settings: Settings, result: ProbeResult, last: int) -> tuple[Source, list[Event]]:
-    """Return a node and its events.  Their times are relative, so its own clock does not matter."""
+    """Fetch one node's events.  The node reports their ages, so its clock skew does not matter."""
     name = f"node {result.id} ({result.advertised})"
     try:
         async with probe_client(settings, result.address, retry=True) as client:
@@ -134,7 +134,7 @@ async def _ask(settings: Settings, result: ProbeResult, last: int) -> tuple[Sour
 
 
 def merge(events: Iterable[Event]) -> list[Event]:
-    """Sort the events, and combine those that several nodes report, at their first time."""
+    """Sort events by time, and merge duplicates from different nodes into the earliest one."""
     found: list[Event] = []
     latest: dict[tuple[str, str], Event] = {}
     for event in sorted(events, key=lambda each: each.time):
@@ -153,7 +153,7 @@ def merge(events: Iterable[Event]) -> list[Event]:
 
 @frozen
 class Span:
-    """The duration of a state of one node."""
+    """A period during which a node was in one state."""
 
     kind: str
     began: float
@@ -161,11 +161,14 @@ class Span:
 
 
 def spans(report: Report, node: int) -> Iterator[Span]:
-    """Yield when a node led, did not respond, or had a fault, according to most others."""
+    """Yield the periods in which a node was leader, unresponsive or faulty.
+
+    Only events that most of the other nodes confirm are used.
+    """
     events = [each for each in report.events if _is_confirmed(report, each)]
     own = [each for each in events if each.node == node]
     elections = [each for each in events if each.kind == "leader"]
-    # Each state has the times at which it began (True) or ended.
+    # For each state, list (time, True) when the node entered it and (time, False) when it left.
     states = {
         "away": [(e.time, e.kind == "silent") for e in own if e.kind in ("silent", "heard")],
         "fault": [(e.time, e.kind == "fault") for e in own if e.kind in ("fault", "mended")],
@@ -176,7 +179,7 @@ def spans(report: Report, node: int) -> Iterator[Span]:
         ],
     }
     for kind, changes in states.items():
-        # If it ends first, it began before the report.
+        # If the first change leaves the state, the node was already in it when the report began.
         began = report.began if changes and not changes[0][1] else None
         for time_, begins in changes:
             if begins:
@@ -191,9 +194,9 @@ def spans(report: Report, node: int) -> Iterator[Span]:
 
 
 def _is_confirmed(report: Report, event: Event) -> bool:
-    """Tell whether most nodes that remember the time report ``event``.
+    """Return whether a majority of the other nodes with history for that time report ``event``.
 
-    To a node that was isolated, all others seemed to be down.
+    One node's word is not enough, because an isolated node sees all the others as down.
     """
     witnesses = [
         source.id

@@ -1,4 +1,4 @@
-"""The command ``uring init``: the files of a secure cluster, their renewal, and further nodes.
+"""Helpers for ``uring init``, which generates, renews and extends a secure cluster's files.
 
-Start with ``folders.py``, which says which files there are.
+Start with ``folders.py``, which describes the layout of those files.
 """

@@ -1,4 +1,4 @@
-"""The addresses of nodes, and the names of certificates and images, as users type them."""
+"""Parses and validates node addresses, client names and image names from the command line."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def _ip(host: str) -> IPv4Address | IPv6Address | None:
 
 
 def host_name(text: str) -> str:
-    """Return a host name or an IP address as a certificate has it.  Raises ValueError."""
+    """Normalize a host name or IP address for use in a certificate.  Raises ValueError."""
     address = _ip(text.removeprefix("[").removesuffix("]"))
     if address is not None:
         if address.is_unspecified or address.is_multicast or "%" in text:
@@ -49,7 +49,7 @@ def host_name(text: str) -> str:
 
 
 def client_name(text: str) -> str:
-    """Return the name of a client, for its certificate and its folder.  Raises ValueError."""
+    """Validate the name for a client's certificate and folder.  Raises ValueError."""
     if len(text) > _CLIENT_NAME_MAX or not _CLIENT_NAME.fullmatch(text):
         raise ValueError(
             f"{text!r} is not a valid client name; use up to {_CLIENT_NAME_MAX} letters, digits "
@@ -61,7 +61,7 @@ def client_name(text: str) -> str:
 
 
 def image_name(text: str) -> str:
-    """Return the reference to the image of a container.  Raises ValueError."""
+    """Validate a container image reference.  Raises ValueError."""
     if not _IMAGE.fullmatch(text):
         raise ValueError(f"{text!r} is not an image name; use REGISTRY/NAME:TAG")
     return text
@@ -69,14 +69,14 @@ def image_name(text: str) -> str:
 
 @frozen
 class Address:
-    """Where clients and other nodes reach a node."""
+    """The host and port at which clients and other nodes reach a node."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Return the address HOST or HOST:PORT.  Raises ValueError."""
+        """Parse HOST or HOST:PORT.  Raises ValueError."""
         text = re.sub(r"(?i)^https://", "", text.strip()).removesuffix("/")
         if _ip(text) is not None:
             return cls(host_name(text), DEFAULT_PORT)
@@ -98,9 +98,10 @@ class Address:
 
     @property
     def interface(self) -> str:
-        """The IP address to listen at; empty for all of them.
+        """The IP address to listen on, or "" for all interfaces.
 
-        A machine often resolves its own name to a loopback address, which others cannot reach.
+        A node that is addressed by host name listens on all interfaces, because a machine often
+        resolves its own name to a loopback address, which other machines cannot reach.
         """
         if self.host == "localhost":
             return "127.0.0.1"
@@ -108,6 +109,6 @@ class Address:
 
     @property
     def names(self) -> list[str]:
-        """The names by which clients reach the node, also on its own machine."""
+        """The names for the node's certificate, including localhost if it listens there."""
         is_local = self.interface in ("", "127.0.0.1")
         return [self.host, "localhost", "127.0.0.1"] if is_local else [self.host]

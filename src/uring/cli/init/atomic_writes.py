@@ -1,4 +1,4 @@
-"""Creates and changes files and folders, so that an error leaves nothing half written.
+"""Creates and updates files and folders without leaving them half-written after an error.
 
 All functions raise OSError, or ValueError with a message for the user.
 """
@@ -24,7 +24,7 @@ _LIST = rf"\[(?:{_STRING}|#.*\n|[\s,])*\]"
 
 
 def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
-    """Let git ignore the files in ``folder``, unless it has rules already."""
+    """Write a .gitignore for ``pattern`` in ``folder``, unless the folder already has one."""
     with suppress(FileExistsError):
         text = f"# These files contain a uring cluster's secrets.\n{pattern}\n"
         write_files(folder, {".gitignore": text.encode()})
@@ -32,12 +32,13 @@ def keep_out_of_git(folder: Path, pattern: str = "*") -> None:
 
 @contextmanager
 def new_folder(path: Path, mode: int) -> Iterator[Path]:
-    """Yield a folder whose content appears at ``path`` only if the block succeeds."""
+    """Yield a temporary folder whose contents are moved to ``path`` only if the block succeeds."""
     if os.path.lexists(path) and not (path.is_dir() and not any(path.iterdir())):
         raise ValueError(f"{path} exists, and will not be overwritten")
     is_new = not path.exists()
     path.mkdir(0o700, parents=True, exist_ok=True)
-    # The folder itself is not replaced, because it may be the working directory or a mount point.
+    # Move files into ``path`` rather than replacing it: it may be the working directory or a mount
+    # point.
     new = Path(mkdtemp(prefix=".new-", dir=path))
     try:
         yield new
@@ -57,14 +58,17 @@ def write_folder(path: Path, mode: int, files: Mapping[str, bytes]) -> None:
 
 
 def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
-    """Create files.  Whatever the umask is, the node's user can read those without secrets."""
+    """Create files with fixed modes, regardless of the umask.
+
+    Secrets are private.  Other files are world-readable, so that the node's user can read them.
+    """
     for name, content in files.items():
         is_secret = name == "token" or name.endswith((".key", "secrets.yaml"))
         _create(folder / name, content, 0o600 if is_secret else 0o644)
 
 
 def replace_file(file: Path, content: bytes) -> None:
-    """Replace the content of a file in one step.  Its mode and the links to it stay."""
+    """Atomically replace a file's content, preserving its mode and any symlinks to it."""
     file = file.resolve()
     partial = file.with_name(f"{file.name}.new")
     partial.unlink(missing_ok=True)
@@ -73,7 +77,7 @@ def replace_file(file: Path, content: bytes) -> None:
 
 
 def set_options(file: Path, options: Mapping[str, str | list[str]]) -> None:
-    """Set keys of a TOML file, and keep its other lines and its comments."""
+    """Set top-level keys in a TOML file, preserving its other lines and comments."""
     text = read_text(file)
     try:
         expected = tomllib.loads(text) | dict(options)
@@ -82,7 +86,7 @@ def set_options(file: Path, options: Mapping[str, str | list[str]]) -> None:
             old = re.search(rf"(?m)^[ \t]*{re.escape(key)}\s*=\s*({_STRING}|{_LIST})", text)
             if old:
                 text = text[: old.start()] + line + text[old.end() :]
-            else:  # at the top, because the file may end with a table
+            else:  # Insert at the top, because a key added at the end could land inside a table.
                 top = re.match(r"(?:#.*\n)*", text)
                 assert top is not None
                 text = f"{top[0]}{line}\n{text[top.end() :]}"

@@ -1,6 +1,7 @@
-"""Creates certificate authorities, and the certificates that they sign.
+"""Creates certificate authorities (CAs) and issues certificates.
 
-The certificates have all extensions that RFC 5280 requires, because Python 3.13 and Go check them.
+The certificates include every extension that RFC 5280 requires, because Python 3.13 and Go check
+for them.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from uring.raft_node.peers.certificate_names import host_names
 AUTHORITY_LIFETIME = timedelta(days=7300)
 NODE_LIFETIME = timedelta(days=365)
 _CLOCK_DIFFERENCE = timedelta(days=1)
-"""A new certificate is also valid on a machine whose clock is behind by this much."""
+"""Certificates are backdated by this much, so that machines with slow clocks accept them."""
 
 
 @frozen
@@ -34,7 +35,7 @@ class KeyPair:
 
     @classmethod
     def from_pem(cls, certificate: bytes, key: bytes) -> Self:
-        """Raises ValueError unless these belong together, and are of the kind created here."""
+        """Load a key pair.  Raises ValueError unless it is a matching EC key and certificate."""
         try:
             private = serialization.load_pem_private_key(key, None)
             public = x509.load_pem_x509_certificate(certificate)
@@ -64,7 +65,7 @@ def new_key() -> ec.EllipticCurvePrivateKey:
 
 
 def new_authority(name: str, issuer: KeyPair | None = None) -> KeyPair:
-    """Return an authority that signs itself, or an intermediate one below ``issuer``."""
+    """Create a self-signed CA, or an intermediate CA that is signed by ``issuer``."""
     key = new_key()
     builder = _builder(
         _subject(name), key.public_key(), issuer, AUTHORITY_LIFETIME, is_authority=True
@@ -73,9 +74,9 @@ def new_authority(name: str, issuer: KeyPair | None = None) -> KeyPair:
 
 
 def issue(authority: KeyPair, name: str, hosts: Sequence[str], lifetime: timedelta) -> KeyPair:
-    """Return a certificate with the common name ``name``, for these host names and addresses.
+    """Issue a certificate with the common name ``name`` that is valid for ``hosts``.
 
-    Without any, it is the certificate of a client, which no server can use.
+    If ``hosts`` is empty, the result is a client-only certificate.
     """
     key = new_key()
     return KeyPair(_sign(authority, _subject(name), key.public_key(), hosts, lifetime), key)
@@ -84,7 +85,7 @@ def issue(authority: KeyPair, name: str, hosts: Sequence[str], lifetime: timedel
 def renewed(
     authority: KeyPair, pem: bytes, more_hosts: Sequence[str], lifetime: timedelta
 ) -> x509.Certificate:
-    """Return a new certificate for the key and the names of an old one.  Raises ValueError."""
+    """Reissue a certificate for the same key, adding ``more_hosts``.  Raises ValueError."""
     try:
         old = x509.load_pem_x509_certificate(pem)
         old.verify_directly_issued_by(authority.certificate)
@@ -108,7 +109,8 @@ def _sign(
     lifetime: timedelta,
 ) -> x509.Certificate:
     builder = _builder(subject, key, authority, lifetime, is_authority=False)
-    usages = [ExtendedKeyUsageOID.CLIENT_AUTH]  # a node is also a client of the other nodes
+    # Nodes need this too, because they connect to each other as clients.
+    usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if hosts:
         usages.insert(0, ExtendedKeyUsageOID.SERVER_AUTH)
         names = x509.SubjectAlternativeName(map(_general_name, dict.fromkeys(hosts)))

@@ -1,4 +1,4 @@
-"""The folder of a cluster that is also a project of Docker Compose."""
+"""Generates a cluster folder that is also a Docker Compose project."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ from uring.utils.inputs.files import read_bytes, read_text
 
 CONTAINERFILE = "contrib/container/Containerfile"
 SHARED_NAME = "uring"
-"""The name of all nodes in the network of the project."""
+"""The host name that all nodes share on the project's network."""
 _FILE = "compose.yaml"
 _FILES = (_FILE, "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-"""The names that Compose looks for, in its order."""
+"""The file names that Compose looks for, in order of preference."""
 
 
 def addresses(count: int) -> tuple[Address, ...]:
@@ -34,19 +34,19 @@ def addresses(count: int) -> tuple[Address, ...]:
 
 @frozen
 class ComposeFolder(ClusterFolder):
-    """Each node is a service, which mounts its folder."""
+    """A cluster folder in which each node is a Compose service that mounts its own subfolder."""
 
     port: int
-    """The port of node 1 on the host.  The other nodes have the following ones."""
+    """The host port that node 1 publishes.  The other nodes use consecutive ports."""
     image: str | None = None
-    """For a new project: its image, or None to build it."""
+    """The image for a new project, or None to build it from source."""
     aliases: Sequence[str] = ()
-    """For a new project: further names of all nodes."""
+    """Additional host names that all nodes of a new project share."""
     file_name: str = _FILE
 
     @classmethod
     def at(cls, path: Path) -> Self | None:
-        """Return the project at ``path``, unless ``uring init`` has written none there."""
+        """Return the Compose project that ``uring init`` wrote at ``path``, or None."""
         for name in _FILES:
             with suppress(ValueError):
                 text = read_text(path / name)
@@ -100,7 +100,7 @@ class ComposeFolder(ClusterFolder):
   pull_policy: never"""
 
     def _with_service(self, text: str, node_id: int, address: Address) -> str:
-        """Return the project ``text`` with one more node, and with all changes of the user."""
+        """Add a node's service to the Compose file ``text``, preserving the user's edits."""
         if self._published(node_id) > 65535:
             raise ValueError(f"there is no port {self._published(node_id)}; choose a lower --id")
         service = f"""\
@@ -117,8 +117,8 @@ class ComposeFolder(ClusterFolder):
 
 
 def _first_port(text: str) -> int:
-    """Return the port of node 1 on the host, judging by the first node that publishes one."""
-    # An invalid file matters only when a node is added, which reports it.
+    """Infer node 1's host port from the first node that publishes a port."""
+    # Ignore an invalid file here.  It matters only when adding a node, which reports the error.
     with suppress(ValueError, AttributeError, TypeError):
         for service in compose_file.load(text, _FILE).get("services", {}).values():
             node = re.search(r"\bnode-([0-9]+)\b.*/etc/uring", str(service.get("volumes")))
@@ -129,22 +129,23 @@ def _first_port(text: str) -> int:
 
 
 def _host_port(entry: str | Mapping[str, Any]) -> int | None:
-    """Return the port that an entry of ``ports`` publishes the node at, or its default value."""
+    """Return the host port from a ``ports`` entry, or its default if it is ``${VAR:-PORT}``."""
     text = entry if isinstance(entry, str) else f"{entry.get('published')}:{entry.get('target')}"
     found = re.search(rf"(?:^|:-?)([0-9]+)\}}?:{DEFAULT_PORT}(?:/tcp)?$", text)
     return int(found[1]) if found else None
 
 
 def _share_key(node: Path) -> None:
-    """Let the user of the image read the key, whose owner only root could change.
+    """Make the node's key world-readable, so that the container's user can read it.
 
-    Other users of the host cannot reach it, because they cannot enter the folder of the cluster.
+    Changing its owner instead would require root.  Other users on the host still cannot read the
+    key, because they cannot enter the cluster's folder.
     """
     (node / "node.key").chmod(0o644)
 
 
 def _checkout() -> Path:
-    """Return the source from which Compose builds the image.  Raises ValueError."""
+    """Find the uring checkout from which Compose builds the image.  Raises ValueError."""
     for folder in _possible_checkouts():
         if (folder / CONTAINERFILE).is_file() and (folder / "src/uring").is_dir():
             return folder
@@ -156,7 +157,8 @@ def _checkout() -> Path:
 
 def _possible_checkouts() -> Iterator[Path]:
     yield from (Path.cwd(), *Path.cwd().parents)
-    with suppress(PackageNotFoundError):  # the installer has recorded where it took the package
+    # If uring was installed from a local folder, the installer recorded that folder's path.
+    with suppress(PackageNotFoundError):
         origin = msgspec.json.decode(distribution("uring").read_text("direct_url.json") or "{}")
         if origin.get("url", "").startswith("file:///"):
             yield Path(unquote(origin["url"].removeprefix("file://")))

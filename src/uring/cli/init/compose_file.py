@@ -1,4 +1,4 @@
-"""Reads a Compose file that users have edited, and adds entries without changing other lines."""
+"""Adds entries to a Compose file that users may have edited, without changing its other lines."""
 
 from __future__ import annotations
 
@@ -13,9 +13,12 @@ from uring.utils.inputs.files import InputError
 
 
 def load(text: str, name: str) -> dict[str, Any]:
-    """Return the document with strings for all scalars, and without merges.  Raises InputError."""
+    """Parse a Compose file, leaving scalars as strings and merge keys unresolved.
+
+    Raises InputError.
+    """
     try:
-        # Unlike the other loaders, this one accepts the tags of Compose, such as !override.
+        # BaseLoader is the only loader that accepts Compose's custom tags, such as !override.
         document = yaml.load(text, yaml.BaseLoader)
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 0
@@ -28,7 +31,7 @@ def load(text: str, name: str) -> dict[str, Any]:
 
 
 def add_entries(text: str, name: str, additions: Mapping[str, str]) -> str:
-    """Append the YAML in ``additions`` to the sections that its keys name.  Raises InputError."""
+    """Append YAML entries to top-level sections, given as {section: YAML}.  Raises InputError."""
     for section, entries in additions.items():
         before = load(text, name)
         existing = before.get(section) or {}
@@ -53,14 +56,15 @@ def _append(text: str, section: str, entries: str) -> str:
     text = text if text.endswith("\n") else text + "\n"
     root = yaml.compose(text, yaml.BaseLoader)
     assert root is not None
-    # Each section ends where the line of the next one begins.
+    # Each section ends at the start of the line where the next section begins.
     marks = [key.start_mark for key, _ in root.value[1:]] + [root.end_mark]
     for (key, value), end in zip(root.value, marks, strict=True):
         if key.value == section:
             has_entries = isinstance(value, yaml.MappingNode) and value.value
             column = (value.value[0][0] if has_entries else key).start_mark.column
             lines = text[: end.index - end.column].splitlines(keepends=True)
-            while not lines[-1].strip() or lines[-1].startswith("#"):  # these introduce the next
+            # Insert before trailing blank lines and comments, which belong to the next section.
+            while not lines[-1].strip() or lines[-1].startswith("#"):
                 lines.pop()
             head = "".join(lines)
             return head + indent(entries, " " * (column if has_entries else 2)) + text[len(head) :]
@@ -68,7 +72,7 @@ def _append(text: str, section: str, entries: str) -> str:
 
 
 def _only_adds(before: Mapping[str, Any], text: str, section: str, keys: list[str]) -> bool:
-    """Return whether ``text`` is the document ``before``, with these keys added to ``section``."""
+    """Return whether ``text`` differs from ``before`` only by ``keys`` added to ``section``."""
     try:
         after = load(text, "")
         for key in keys:

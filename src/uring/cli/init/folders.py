@@ -8,10 +8,10 @@
     client-NAME/ config.toml, ca.pem, client.pem, client.key
     .gitignore
 
-The folders of the nodes, the admin and the clients are copied to other machines, so they refer to
-nothing outside.  The files themselves are the only record of the cluster.
+The node, admin and client folders get copied to other machines, so each one is self-contained.
+There is no separate index: everything known about the cluster is read back from these files.
 
-The subclasses in ``compose.py`` and ``kubernetes.py`` add the files of these tools.
+The subclasses in ``compose.py`` and ``kubernetes.py`` add files for Docker Compose and Kubernetes.
 """
 
 from __future__ import annotations
@@ -49,7 +49,10 @@ _CLIENT_CA = {"client-ca": f"{FOLDER}/ca.pem"}
 
 @frozen
 class ClusterFolder:
-    """All methods raise OSError, or ValueError with a message for the user."""
+    """Reads and writes a cluster's files.
+
+    All methods raise OSError, or ValueError with a message for the user.
+    """
 
     path: Path
 
@@ -75,7 +78,7 @@ class ClusterFolder:
         return self.path / f"client-{name}"
 
     def addresses(self) -> dict[int, Address]:
-        """Return the address of each node, from its configuration."""
+        """Return each node's advertised address, read from its configuration file."""
         found = {}
         for node_id in self.node_ids():
             address = self._options(node_id).get("advertise")
@@ -87,11 +90,11 @@ class ClusterFolder:
         return found
 
     def endpoints(self, members: Mapping[int, Address]) -> list[Address]:
-        """Return the addresses at which the admin reaches these nodes."""
+        """Return the addresses that the admin uses to connect to these nodes."""
         return list(members.values())
 
     def shared_names(self) -> list[str]:
-        """Return the names of ``--name`` that the certificates of all nodes have."""
+        """Return the host names that ``--name`` added to every node's certificate."""
         names = []
         own = []
         for node_id, address in self.addresses().items():
@@ -107,16 +110,19 @@ class ClusterFolder:
 
     @property
     def requires_certificates(self) -> bool:
-        """Whether the nodes ask their clients for certificates."""
+        """Whether any node is configured to require client certificates."""
         return any("client-ca" in self._options(each) for each in self.node_ids())
 
     def create(
         self, addresses: Sequence[Address], names: Sequence[str], lifetime: timedelta
     ) -> None:
-        """Write all files of a new cluster, or none.  ``names`` are valid for every node."""
+        """Write all of a new cluster's files, or none.
+
+        ``names`` are extra host names to include in every node's certificate.
+        """
         members = dict(enumerate(addresses, 1))
         _require_distinct(addresses)
-        # A client that trusts several clusters finds each authority by its name.
+        # Use a unique name, because a client that trusts several clusters looks up each CA by name.
         authority = new_authority(f"uring authority {secrets.token_hex(4)}")
         token_id, secret = new_id_and_secret()
         forming = templates.forming(members, f"{token_id}:{digest(secret).hex()}")
@@ -138,7 +144,7 @@ class ClusterFolder:
     def add_node(
         self, address: Address, node_id: int | None, names: Sequence[str], lifetime: timedelta
     ) -> int:
-        """Write the folder of a node that an admin then adds to the cluster; return its ID."""
+        """Write the folder for a new node and return its ID.  This does not make it a member."""
         authority = self._authority()
         others = self.addresses()
         if not others:
@@ -151,14 +157,15 @@ class ClusterFolder:
         names = [*self.shared_names(), *names]
         files = self._node_files(authority, node_id, address, names, lifetime, joining)
         with new_folder(self.node(node_id), 0o755) as new:
-            keep_out_of_git(self.path)  # earlier releases did not
+            keep_out_of_git(self.path)  # Earlier releases wrote no .gitignore.
             write_files(new, files)
         return node_id
 
     def introduce_to_founder(self, address: Address) -> Path | None:
-        """Give the founder of a small cluster one more peer; return its configuration if so.
+        """Add ``address`` to the first node's peers if the cluster started with one or two nodes.
 
-        A node that knows only itself would found a second cluster when it loses its disk.
+        Otherwise, a founding node that knows only itself would create a second cluster after losing
+        its disk.  Return the path of the changed configuration, or None if nothing changed.
         """
         founder = self.node_ids()[0]
         options = self._options(founder)
@@ -169,7 +176,7 @@ class ClusterFolder:
         return self.configuration(founder)
 
     def add_client(self, name: str, lifetime: timedelta) -> None:
-        """Write the folder of a client, whose certificate has the common name ``name``."""
+        """Write a client's folder, with a certificate whose common name is ``name``."""
         authority = self._authority()
         settings = templates.client_settings(name, self.endpoints(self.addresses()))
         files = {"config.toml": settings.encode(), "ca.pem": authority.certificate_pem}
@@ -178,19 +185,21 @@ class ClusterFolder:
             write_files(new, files | _client_files(authority, name, lifetime))
 
     def require_certificates(self, lifetime: timedelta) -> None:
-        """Let the nodes ask each client for a certificate, and issue one for the admin."""
+        """Configure the nodes to require client certificates, and issue one for the admin."""
         authority = self._authority()
         if not (self.admin / "client.pem").exists():
-            # The name differs from all of --client, so that it gains no role by accident.
+            # --client cannot produce a name with a space, so this one never inherits a client's
+            # role.
             write_files(self.admin, _client_files(authority, "uring admin", lifetime))
         for node_id in self.node_ids():
             if "client-ca" not in self._options(node_id):
                 set_options(self.configuration(node_id), _CLIENT_CA)
 
     def renew(self, names: Sequence[str], lifetime: timedelta) -> dict[Path, x509.Certificate]:
-        """Replace each certificate by a new one with its names.  Those of nodes gain ``names``.
+        """Reissue all node and client certificates, adding ``names`` to the nodes' certificates.
 
-        The keys stay, so that a renewal is one public file, and cannot be half done.
+        Private keys are kept.  Each renewal therefore changes a single public file, and cannot
+        leave a certificate and its key mismatched.
         """
         authority = self._authority()
         certificates = {}
@@ -237,7 +246,7 @@ class ClusterFolder:
         }
 
     def _complete(self, new: Path, members: Mapping[int, Address]) -> None:
-        """Add further files to the folder ``new``, before its content moves to :attr:`path`."""
+        """Hook for subclasses to add files to ``new`` before its contents move to :attr:`path`."""
 
     def _options(self, node_id: int) -> dict[str, Any]:
         return TomlFile(self.configuration(node_id)).content

@@ -1,4 +1,4 @@
-"""The copy of the admin's files in the settings of the command line.
+"""Installs the admin's files as the user's ``uring`` settings, and keeps that copy up to date.
 
 All functions raise OSError, or ValueError with a message for the user.
 """
@@ -17,19 +17,24 @@ _CERTIFICATE = {"cert": "client.pem", "key": "client.key"}
 
 
 def install(admin: Path, file: Path) -> bool:
-    """Copy the folder ``admin`` to the settings ``file`` and beside it, unless a file exists."""
+    """Install the ``admin`` folder as the settings ``file``, with its other files next to it.
+
+    Return False without writing anything if any of the files already exists.
+    """
     files = {each.name: each.read_bytes() for each in admin.iterdir()}
-    files[file.name] = files.pop("config.toml")  # last, when the files that it names exist
+    # Write the settings file last, after the files that it refers to.
+    files[file.name] = files.pop("config.toml")
     if any(os.path.lexists(file.parent / name) for name in files):
         return False
     file.parent.mkdir(0o700, parents=True, exist_ok=True)
-    keep_out_of_git(file.parent, "/token\n/client.key")  # many people keep their settings in git
+    # Many people keep their configuration directory in git.
+    keep_out_of_git(file.parent, "/token\n/client.key")
     write_files(file.parent, files)
     return True
 
 
 def is_for_cluster(file: Path, admin: Path) -> bool:
-    """Tell whether the settings ``file`` trusts the same authority as the folder ``admin``."""
+    """Return whether the settings ``file`` trusts the same CA as the ``admin`` folder."""
     try:
         ca = TomlFile(file).content.get("ca")
         return isinstance(ca, str) and read_pem(ca) == read_pem(admin / "ca.pem")
@@ -44,7 +49,7 @@ def add_endpoint(file: Path, endpoint: str) -> None:
 
 
 def use_certificate(file: Path, admin: Path) -> None:
-    """Let the settings ``file`` use the admin's certificate, unless they have another one."""
+    """Add the admin's certificate to the settings ``file``, unless it uses another one."""
     certificate, key = (file.parent / name for name in _CERTIFICATE.values())
     originals = {name: (admin / name).read_bytes() for name in _CERTIFICATE.values()}
     if key.exists() and key.read_bytes() == originals[key.name]:

@@ -166,7 +166,7 @@ def _quoted(path: Path) -> str:
 
 
 def _how_to_start(folder: ClusterFolder, node_id: int) -> str:
-    # The unit's user is not the owner of the files, so root's umask must not narrow their modes.
+    # The service's user does not own the files, so preserve their modes despite root's umask.
     return f"""\
   {twist_uring()} --config {_quoted(folder.configuration(node_id))}
 

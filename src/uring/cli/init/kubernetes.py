@@ -1,4 +1,4 @@
-"""The folder of a cluster with manifests for Kubernetes."""
+"""Generates a cluster folder with Kubernetes manifests."""
 
 from __future__ import annotations
 
@@ -28,11 +28,12 @@ _SECRET_FILES = {
     for node_id in _NODE_IDS
     for name in ("uring.toml", "ca.pem", "node.pem", "node.key")
 }
-"""The path for each key of the Secret.  All pods share a template, so each one mounts all files."""
+"""Maps each Secret key to its file path.  The pods share a template, so each mounts all
+the files."""
 
 
 def namespace_name(text: str) -> str:
-    """Raises ValueError unless Kubernetes accepts this name."""
+    """Validate a Kubernetes namespace name.  Raises ValueError."""
     if not re.fullmatch(_NAMESPACE, text):
         raise ValueError(
             f"{text!r} is not a valid namespace; use up to 63 lowercase letters, digits and hyphens"
@@ -42,16 +43,16 @@ def namespace_name(text: str) -> str:
 
 @frozen
 class KubernetesFolder(ClusterFolder):
-    """The folders of the nodes become a Secret, which the pods of a StatefulSet mount."""
+    """A cluster folder whose node files become a Secret, mounted by a StatefulSet's pods."""
 
     namespace: str
     image: str = ""
-    """For new manifests."""
+    """The container image, needed only when writing new manifests."""
     creates_namespace: bool = False
 
     @classmethod
     def at(cls, path: Path) -> Self | None:
-        """Return the cluster at ``path``, unless ``uring init`` has written no manifests there."""
+        """Return the Kubernetes cluster folder that ``uring init`` wrote at ``path``, or None."""
         with suppress(ValueError):
             text = read_text(path / _MANIFESTS / _SECRETS)
             if found := re.search(rf'name: uring-nodes\n  namespace: "({_NAMESPACE})"', text):
@@ -67,7 +68,7 @@ class KubernetesFolder(ClusterFolder):
         return self.manifests / _SECRETS
 
     def pods(self) -> tuple[Address, ...]:
-        """Return the addresses of the nodes.  The resolver appends the domain of the cluster."""
+        """Return the pods' addresses.  The DNS resolver appends the cluster's domain."""
         domain = f"uring-nodes.{self.namespace}.svc"
         return tuple(Address(f"uring-{each}.{domain}", DEFAULT_PORT) for each in _NODE_IDS)
 
@@ -76,7 +77,7 @@ class KubernetesFolder(ClusterFolder):
         return ["uring", name, f"{name}.svc", f"{name}.svc.cluster.local"]
 
     def endpoints(self, members: Mapping[int, Address]) -> list[Address]:
-        """Return the address of ``kubectl port-forward``."""
+        """Return the local address that ``kubectl port-forward`` listens on."""
         return [Address("127.0.0.1", DEFAULT_PORT)]
 
     def add_node(
@@ -88,7 +89,7 @@ class KubernetesFolder(ClusterFolder):
         )
 
     def update_secrets(self) -> None:
-        """Write the Secret again, from the folders of the nodes."""
+        """Regenerate the Secret's manifest from the node folders."""
         replace_file(self.secrets, self._secrets(self.path))
 
     def _own_names(self, address: Address) -> list[str]:
@@ -103,7 +104,8 @@ class KubernetesFolder(ClusterFolder):
             _SECRETS: self._secrets(new),
             "uring.yaml": self._manifest("uring.yaml", items=indent(items, " " * 14)),
         }
-        if self.creates_namespace:  # kubectl applies the files in the order of their names
+        # Kubectl applies files in alphabetical order, so the namespace is created first.
+        if self.creates_namespace:
             files["namespace.yaml"] = self._manifest("namespace.yaml")
         write_folder(new / _MANIFESTS, 0o755, files)
         write_files(new, {"restore.yaml": self._manifest("restore.yaml")})

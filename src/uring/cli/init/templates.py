@@ -1,4 +1,4 @@
-"""The texts of the files that ``uring init`` writes."""
+"""Templates for the files that ``uring init`` writes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ peer-key = "${config_dir}/node.key"\
 
 
 def node_configuration(node_id: int, address: Address, membership: str) -> str:
-    """``membership`` is the result of :func:`forming` or :func:`joining`."""
+    """Return a node's uring.toml.  ``membership`` comes from :func:`forming` or :func:`joining`."""
     endpoint = f"ssl:{address.port}"
     if address.interface:
         endpoint += ":interface=" + address.interface.replace(":", r"\:")
@@ -36,7 +36,7 @@ data-dir = "${{config_dir}}/data"
 
 
 def container_configuration(node_id: int, address: Address, membership: str) -> str:
-    """Like :func:`node_configuration`, with the paths of the image."""
+    """Like :func:`node_configuration`, but with the container image's paths."""
     return f"""\
 # Node {node_id}.  "twist uring --help" lists all options.
 id = {node_id}
@@ -53,13 +53,13 @@ backup-dir = "/backups"
 
 
 def manifest(name: str, **values: str) -> str:
-    """Return a file of the folder ``manifests``, with ``values`` in place of each ``${key}``."""
+    """Load a template from ``manifests/``, and fill in each ``${key}`` from ``values``."""
     text = (files("uring.cli.init") / "manifests" / name).read_text("utf-8")
     return Template(text).safe_substitute(values)
 
 
 def forming(members: Mapping[int, Address], token_digest: str) -> str:
-    """Return the options with which the first nodes form their cluster."""
+    """Return the TOML options with which the initial nodes form a cluster."""
     cluster = ",".join(f"{node_id}={address}" for node_id, address in members.items())
     return f"""\
 # These options can stay: they create a cluster only if all its nodes report empty disks.
@@ -70,7 +70,7 @@ initial-token = "{token_digest}"
 
 
 def joining(peers: Sequence[Address]) -> str:
-    """Return the options of a node that is added to a running cluster."""
+    """Return the TOML options for a node that joins a running cluster."""
     return "peers = [{}]\n".format(", ".join(f'"{each}"' for each in peers))
 
 
@@ -97,9 +97,10 @@ def _cluster(addresses: Sequence[Address]) -> str:
 
 
 def systemd_unit() -> str:
-    """Return the unit of ``uring files``, changed for a key that only root can read."""
+    """Return the systemd unit from ``uring files``, adapted for a key that only root can read."""
     unit = (files("uring.server") / "deployment/systemd/uring.service").read_text("utf-8")
-    # The check needs the key, too, which ExecStartPre= does not get in all versions of systemd.
+    # Drop the configuration check.  It needs the key, and some systemd versions do not pass
+    # credentials to ExecStartPre=.
     unit = re.sub(r"(?m)^ExecStartPre=.*\n", "", unit[unit.index("[Unit]") :])
     unit = re.sub(r"(?m)^# (?:The secret that nodes share).*\n(?:#.*\n)*", "", unit)
     unit = re.sub(

@@ -1,5 +1,5 @@
-"""The load generator of ``uring bench``, and of the comparisons in the folder ``bench``.
+"""The load generator for ``uring bench`` and for the benchmarks in ``bench/``.
 
-Start with ``generator.py``.  It sends requests over connections (``connection.py``), such as
-WebSockets (``websocket.py``), and collects their response times (``latencies.py``).
+Start with ``generator.py``, which sends requests and records their latencies.  ``connection.py``
+defines the connection interface, and ``websocket.py`` implements it.
 """

@@ -1,4 +1,4 @@
-"""The connections of a load, without their protocol."""
+"""The load generator's protocol-independent connection interface."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from uring.utils.runtime.network import Network, Stream
 
 Kind: TypeAlias = Literal["read", "write"]
 Request: TypeAlias = tuple[Kind, Any]
-"""The kind of a request, and its encoding."""
+"""A request's kind and its encoded form."""
 Sample: TypeAlias = tuple[Kind | UringError, float, int]
-"""The kind of some requests or the reason of their refusal, their latency, and their number."""
+"""A group of responses, as (request kind or error, latency in seconds, count)."""
 
 
 class Connection(ABC):
-    """A connection to one server.  ``on_samples`` and ``on_lost`` get what happens on it.
+    """A connection to one server.  It reports to the ``on_samples`` and ``on_lost`` callbacks.
 
-    It parses responses only as far as needed to count them, because it may share the processors
-    with the servers.
+    It parses responses only as far as needed to count them, because the load generator may be
+    competing with the servers for CPU time.
     """
 
     stream: Stream
@@ -37,15 +37,15 @@ class Connection(ABC):
     @staticmethod
     @abstractmethod
     def request(key: str, value: str | None) -> Request:
-        """Return a request that puts ``value``, or gets the key if the value is None."""
+        """Build a put of ``value``, or a get if ``value`` is None."""
 
     @abstractmethod
     def send(self, requests: Sequence[Request], now: float) -> None:
-        """Send requests with one write."""
+        """Send all of ``requests`` in a single socket write."""
 
     @abstractmethod
     def receive(self, data: bytes, now: float) -> list[Sample]:
-        """Return the samples of the responses in ``data``.  Raises UringError."""
+        """Parse the responses in ``data`` into samples.  Raises UringError."""
 
     async def open(self, network: Network, headers: Mapping[str, str], timeout: float) -> None:
         """Connect.  Raises UringError."""
@@ -68,7 +68,7 @@ class Connection(ABC):
 
 
 class SendTimes:
-    """The times at which requests were sent whose responses arrive in the same order."""
+    """A queue of send times, to compute latencies for requests that are answered in order."""
 
     def __init__(self) -> None:
         self._sent: deque[tuple[float, int]] = deque()

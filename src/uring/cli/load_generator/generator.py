@@ -1,4 +1,4 @@
-"""A closed-loop load: each client has a window of requests, and sends one for each response."""
+"""A closed-loop load generator: each client keeps a fixed number of requests in flight."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from uring.errors import OutcomeUnknown, UringError
 from uring.utils.runtime.base import Condition, Runtime
 
 PAUSE_SECONDS = 0.1
-"""The pause after an error, or after the loss of a connection."""
+"""How long a client waits after an error or a lost connection."""
 PROGRESS_STEPS = 1000
 
 Connect: TypeAlias = Callable[[float], Awaitable[Connection]]
-"""Opens a connection within some seconds, each time to the client's next endpoint."""
+"""Opens a connection with the given timeout.  Each call tries the client's next endpoint."""
 PERCENTILES = (50.0, 90.0, 99.0, 99.9)
 
 
 @define
 class Latencies:
-    """The latencies of requests, rounded so that a long run needs little memory."""
+    """A latency histogram.  Rounding to three significant digits keeps its memory use low."""
 
     count: int = 0
     total: float = 0.0
@@ -34,14 +34,14 @@ class Latencies:
     _rounded: Counter[float] = field(factory=Counter)
 
     def add(self, seconds: float, count: int = 1) -> None:
-        """Count requests with the same latency."""
+        """Record ``count`` requests with the same latency."""
         self.count += count
         self.total += seconds * count
         self.longest = max(self.longest, seconds)
         self._rounded[float(f"{seconds:.3g}")] += count
 
     def percentile(self, percent: float) -> float:
-        """Return the time within which ``percent`` of the requests were answered; 0 for none."""
+        """Return the latency at the given percentile, in seconds, or 0 if there are no samples."""
         wanted = self.count * percent / 100
         seen = 0
         for seconds, count in sorted(self._rounded.items()):
@@ -51,7 +51,7 @@ class Latencies:
         return 0.0
 
     def json(self) -> dict[str, float]:
-        """Return the number of requests, and their latencies in milliseconds."""
+        """Return the request count and latency statistics, in milliseconds."""
         figures = {f"p{percent:g}_ms": self.percentile(percent) for percent in PERCENTILES}
         figures["mean_ms"] = self.total / max(1, self.count)
         figures["max_ms"] = self.longest
@@ -60,7 +60,7 @@ class Latencies:
 
 @define(eq=False)
 class _Window:
-    """The requests of one connection."""
+    """Tracks one connection's requests in flight."""
 
     connection: Connection
     changed: Condition
@@ -71,10 +71,10 @@ class _Window:
 
 @define(eq=False)
 class Load:
-    """At most ``count`` of the ``requests``, for at most ``seconds`` after the warm-up.
+    """One benchmark run: at most ``count`` requests, for at most ``seconds`` after the warm-up.
 
-    It ends with the last error when no request has succeeded for ``patience`` seconds, or with the
-    first error if it ``is_strict``.
+    The run fails with the latest error once no request has succeeded for ``patience`` seconds.
+    With ``is_strict``, it fails on the first error.
     """
 
     runtime: Runtime
@@ -84,13 +84,15 @@ class Load:
     seconds: float = math.inf
     patience: float = 10.0
     warm_up: float = 0.0
-    """The seconds before the first response that is counted."""
+    """The initial period, in seconds, during which responses are not counted."""
     is_strict: bool = False
     advance: Callable[[int], None] | None = None
-    """Called with steps of progress; PROGRESS_STEPS are the whole load."""
+    """Called with the progress made since the last call, out of PROGRESS_STEPS for the
+    whole run."""
     latencies: dict[Kind, Latencies] = field(init=False)
     errors: Counter[str] = field(factory=Counter, init=False)
-    """Refusals by their status, and other errors by their class."""
+    """Error counts, by HTTP status for rejected requests and by exception class for other
+    errors."""
     sent: int = field(default=0, init=False)
     took: float = field(default=0.0, init=False)
     _ended: int = field(default=0, init=False)
@@ -131,7 +133,7 @@ class Load:
             task.result()
 
     def stop(self) -> None:
-        """Send no more requests.  A signal handler can call this."""
+        """Stop sending requests.  Safe to call from a signal handler."""
         self._ends_at = -math.inf
 
     def _is_over(self, now: float) -> bool:
@@ -140,7 +142,7 @@ class Load:
     async def _client(self, connect: Connect) -> None:
         while not self._is_over(self.runtime.seconds()):
             try:
-                # This leaves time for other endpoints if a node is suspended.
+                # Use a short timeout, to leave time for other endpoints if this node hangs.
                 connection = await connect(self.patience / 3)
             except UringError as error:
                 self._count_error(type(error).__name__, error, 1)
@@ -150,7 +152,7 @@ class Load:
             await self.runtime.sleep(PAUSE_SECONDS)
 
     async def _use(self, connection: Connection) -> bool:
-        """Keep the window full until the end; return False if the connection is lost before."""
+        """Keep the window full until the run ends; return False if the connection drops."""
         window = _Window(connection, Condition(self.runtime), self.runtime.seconds())
         connection.on_samples = partial(self._received, window)
         connection.on_lost = partial(self._lose, window)

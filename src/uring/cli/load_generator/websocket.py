@@ -1,4 +1,4 @@
-"""Puts and gets over a WebSocket."""
+"""The load generator's connection for puts and gets over uring's WebSocket API."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network
 
 _READ, _WRITE = 1, 2
-"""The ``rid`` of all reads and of all writes: each kind is answered in its order."""
+"""All reads share one ``rid`` and all writes another, because each kind is answered in order."""
 _KINDS: dict[int | None, Kind] = {_READ: "read", _WRITE: "write"}
 
 
@@ -27,7 +27,7 @@ class _Problem(msgspec.Struct, frozen=True):
 class _Reply(msgspec.Struct, frozen=True, gc=False):
     rid: int | None = None
     code: int = 0
-    """0 for other messages."""
+    """The reply's HTTP status, or 0 for a message that is not a reply."""
     error: _Problem | None = None
 
 
@@ -35,7 +35,7 @@ _decode = msgspec.json.Decoder(_Reply).decode
 
 
 class _Socket(WebSocket):
-    """Lets its connection handle all messages of one read together."""
+    """A WebSocket that lets its connection process all messages from one socket read together."""
 
     def __init__(self, connection: WebSocketConnection, texts: list[bytes]) -> None:
         super().__init__(connection.runtime, texts.append, connection.connection_lost)

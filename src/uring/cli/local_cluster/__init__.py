@@ -1,4 +1,4 @@
-"""Clusters whose nodes all run on this machine, for ``uring up`` and for tests.
+"""Runs a cluster with all of its nodes on this machine, for ``uring up`` and for tests.
 
-Start with ``cluster.py``.
+Start with ``cluster.py``.  ``server.py`` manages one node's process, which runs ``node.py``.
 """

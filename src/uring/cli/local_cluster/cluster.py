@@ -1,4 +1,4 @@
-"""A cluster of several nodes on this machine."""
+"""Starts and stops a multi-node cluster on this machine."""
 
 from __future__ import annotations
 
@@ -19,16 +19,17 @@ from uring.utils.inputs.files import read_secret
 
 POLL_SECONDS = 0.05
 START_SECONDS = 60.0
-"""A node needs one second to start, and much longer on a busy machine."""
+"""The startup timeout.  A node normally starts in a second, but takes far longer on a
+busy machine."""
 
 
 class PortTaken(Exception):
-    """A port of a new node is in use."""
+    """A port that a new node needs is already in use."""
 
 
 @frozen
 class Node:
-    """The settings in which the nodes of a cluster differ."""
+    """The settings that differ between a cluster's nodes."""
 
     port: int
     node_id: int
@@ -36,10 +37,10 @@ class Node:
 
 
 def require_free(host: str, ports: Iterable[int]) -> None:
-    """Raise PortTaken, naming the first port that cannot be listened on."""
+    """Raise PortTaken for the first of ``ports`` that cannot be bound."""
     for port in ports:
         with socket.socket() as probe:
-            # As the nodes' own listeners do: a port that only waits for old packets is free.
+            # Use SO_REUSEADDR as the nodes do, so that a port in TIME_WAIT counts as free.
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind((host, port))
@@ -53,9 +54,9 @@ def require_free(host: str, ports: Iterable[int]) -> None:
 async def wait_for(
     reactor: Any, client: Any, accept: Callable[[dict[str, Any]], bool], timeout: float
 ) -> dict[str, Any]:
-    """Poll the status of a node until ``accept`` returns true for it, and return it.
+    """Poll a node's status until ``accept(status)`` is true, and return that status.
 
-    Raises TimeoutError with the last status or the last failure after ``timeout`` seconds.
+    After ``timeout`` seconds, raises TimeoutError with the last status or error.
     """
     end = reactor.seconds() + timeout
     while True:
@@ -72,10 +73,10 @@ async def wait_for(
 
 
 class Cluster:
-    """A cluster on this machine.  Its data is in ``directory``/raft-leveldb-ID."""
+    """A cluster on this machine.  Each node's data is in ``directory``/raft-leveldb-ID."""
 
     scheme = ""
-    """The text before the address of a node in an endpoint."""
+    """The URL scheme to prepend to a node's address: "https://" or empty."""
     ca: str | None = None
     token_file: str | None = None
 
@@ -88,7 +89,7 @@ class Cluster:
         host: str = "127.0.0.1",
         reactor: Any = None,
     ) -> None:
-        """Describe a cluster; ``options`` are added to every node's command line."""
+        """Configure the nodes without starting them.  ``options`` go on every command line."""
         self._reactor = reactor or default_reactor()
         self.host = host
         self.directory = Path(directory).absolute()
@@ -96,7 +97,7 @@ class Cluster:
             UringServer(
                 node.node_id,
                 node.port,
-                # Each node tries the next one first, so that they do not all ask the same one.
+                # Rotate the peer list, so that the nodes do not all contact the same peer first.
                 peers=[f"{host}:{other.port}" for other in (*nodes[place + 1 :], *nodes[:place])],
                 bootstrap=node.bootstrap,
                 host=host,
@@ -113,15 +114,15 @@ class Cluster:
         return Client(server.address, reactor=self._reactor, retry=False)
 
     def reset(self) -> None:
-        """Delete the data of every node of this cluster, and nothing else."""
+        """Delete each node's data directory, leaving other files alone."""
         for server in self.servers:
             server.reset()
 
     async def start(self, timeout: float = START_SECONDS) -> None:
-        """Start every node; return once each answers /status.
+        """Start all nodes, and wait until each one responds to /status.
 
-        Raises PortTaken before anything is started, NodeStopped if a node ends meanwhile,
-        TimeoutError if one does not answer.
+        Raises PortTaken before starting any node, NodeStopped if a node exits during startup, or
+        TimeoutError if a node does not respond.
         """
         require_free(self.host, [server.port for server in self.servers])
         self.directory.mkdir(parents=True, exist_ok=True)
@@ -130,9 +131,9 @@ class Cluster:
         await self._while_running(Deferred.fromCoroutine(self._wait(lambda status: True, timeout)))
 
     async def join(self, timeout: float = START_SECONDS) -> None:
-        """Add all nodes as members, and return once every node knows all members and a leader.
+        """Add all nodes as members, and wait until each knows all the members and a leader.
 
-        After a restart the nodes are members already, and nothing changes.
+        After a restart, the nodes are already members, so nothing changes.
         """
         await self._while_running(Deferred.fromCoroutine(self._join(timeout)))
 
@@ -159,9 +160,9 @@ class Cluster:
         )
 
     async def _add(self, founder: Any, node_id: int, address: str, end: float) -> None:
-        """Add one member; again while there is no leader, or another change is under way.
+        """Add one member, retrying while there is no leader or another change is in progress.
 
-        Adding twice does no harm, so an unknown outcome is tried again, too.
+        Adding a member is idempotent, so an unknown outcome is retried too.
         """
         while True:
             try:
@@ -172,7 +173,7 @@ class Cluster:
             await deferLater(self._reactor, POLL_SECONDS)
 
     async def _while_running(self, work: Deferred[None]) -> None:
-        """Wait for ``work``.  Raises NodeStopped if a node ends first."""
+        """Wait for ``work``.  Raises NodeStopped if a node exits first."""
         waiting: list[Deferred[Any]] = [work, *(server.ended() for server in self.servers)]
         first = DeferredList(
             waiting, fireOnOneCallback=True, fireOnOneErrback=True, consumeErrors=True
@@ -203,7 +204,7 @@ class _ConfiguredServer(UringServer):
 
 
 class SecureCluster(Cluster):
-    """Runs from the files of ``uring init``, with TLS and tokens.  Raises ValueError."""
+    """A cluster with TLS and tokens, run from ``uring init``'s files.  Raises ValueError."""
 
     scheme = "https://"
 
@@ -230,4 +231,4 @@ class SecureCluster(Cluster):
         return Client(endpoint, reactor=self._reactor, retry=False, ca=self.ca, token=self._token)
 
     async def _add_members(self, timeout: float) -> None:
-        """The nodes do this by themselves."""
+        """Do nothing: these nodes form their cluster from the ``initial-cluster`` option."""

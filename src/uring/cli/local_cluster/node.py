@@ -1,6 +1,6 @@
-"""Runs a node that exits with the process that started it.
+"""Runs a node that exits when its parent process does.
 
-Start it as a module or by its path, with the arguments of ``twistd``.
+Run it as a module or by its path, with the same arguments as ``twistd``.
 """
 
 from __future__ import annotations
@@ -11,14 +11,16 @@ import threading
 
 
 def _end_with_parent() -> None:
-    """Stop this process when the pipe from its parent is closed, however the parent ended."""
+    """Stop this process when stdin closes, which happens however the parent exits."""
     while os.read(0, 1024):
         pass
     os.kill(os.getpid(), signal.SIGTERM)
 
 
 def main() -> None:
-    os.setpgrp()  # Ctrl-C in the terminal is for the parent, which then stops all nodes
+    # Leave the terminal's process group, so that Ctrl-C reaches only the parent, which stops the
+    # nodes.
+    os.setpgrp()
     threading.Thread(target=_end_with_parent, daemon=True).start()
     from twisted.scripts.twistd import run
 

@@ -1,4 +1,4 @@
-"""A node in a process of its own."""
+"""Runs one node as a child process."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 KEPT_BYTES = 16_384
-"""The end of a node's output that is kept for error messages."""
+"""How much of a node's most recent output is kept for error messages."""
 
 
 class NodeStopped(Exception):
-    """A node's process has ended by itself; the text has the end of its output."""
+    """A node's process exited unexpectedly.  The message includes the tail of its output."""
 
 
 def default_reactor() -> Any:
-    """Import Twisted's reactor, which installs it."""
+    """Return Twisted's global reactor.  It is imported lazily, because importing installs it."""
     from twisted.internet import reactor
 
     return reactor
@@ -34,25 +34,25 @@ def default_reactor() -> Any:
 
 @define(eq=False, slots=False)
 class UringServer(ProcessProtocol):
-    """One node: ``twistd -n uring`` with this interpreter and its modules."""
+    """One node, run as ``twistd -n uring`` with the current interpreter and import path."""
 
     node_id: int
     port: int
     peers: list[str] = field(factory=list, kw_only=True)
     advertise: str | None = field(default=None, kw_only=True)
-    """The address for its peers, if it is not the one where the node listens."""
+    """The address that peers should use, if it differs from the listening address."""
     bootstrap: bool = field(default=False, kw_only=True)
     host: str = field(default="127.0.0.1", kw_only=True)
     data_dir: Path = field(kw_only=True)
     options: Sequence[str] = field(default=(), kw_only=True)
-    """More options of its command line."""
+    """Additional command line options for the node."""
     log_file: Path | None = field(default=None, kw_only=True)
-    """The file for its output."""
+    """The file that the node's stdout and stderr are appended to."""
     environment: Mapping[str, str] = field(factory=dict, kw_only=True)
     launcher: Sequence[str] = field(default=("-m", "uring.cli.local_cluster.node"), kw_only=True)
-    """The interpreter's arguments that start ``twistd``."""
+    """The Python interpreter arguments that launch ``twistd``."""
     on_exit: Callable[[UringServer, int | None], None] | None = field(default=None, kw_only=True)
-    """Called with the server and the exit code when the process ends by itself."""
+    """Called with the server and its exit code if the process exits without :meth:`stop`."""
     _reactor: Any = field(factory=default_reactor, kw_only=True)
     transport: Any = field(default=None, init=False)
     _exit: Deferred[int | None] | None = field(default=None, init=False)
@@ -70,11 +70,11 @@ class UringServer(ProcessProtocol):
         return self._exit is not None and not self._exit.called
 
     def pid(self) -> int | None:
-        """Return the ID of its process, None if there is none."""
+        """Return the node's process ID, or None if it is not running."""
         return self.transport.pid if self.running else None
 
     def output(self) -> str:
-        """Return the end of the node's output since its last start."""
+        """Return the tail of the node's output since it was last started."""
         return self._output.decode("utf-8", "replace")
 
     def command(self) -> list[str]:
@@ -91,7 +91,7 @@ class UringServer(ProcessProtocol):
         return [*words, *self.options]
 
     def reset(self) -> None:
-        """Delete the node's data.  Refuses anything that does not look like a data directory."""
+        """Delete the node's data directory.  As a safeguard, it must be named raft-leveldb-*."""
         if self.running:
             raise RuntimeError(f"node {self.node_id} is running")
         if not self.data_dir.name.startswith("raft-leveldb-"):
@@ -99,7 +99,7 @@ class UringServer(ProcessProtocol):
         shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def start(self) -> None:
-        """Start the process.  The node serves a moment later."""
+        """Start the process, without waiting for the node to become ready."""
         if self.running:
             raise RuntimeError(f"node {self.node_id} is already running")
         self._is_stopping = False
@@ -109,7 +109,7 @@ class UringServer(ProcessProtocol):
         self.data_dir.parent.mkdir(parents=True, exist_ok=True)
         if self.log_file is not None:
             self._log = self.log_file.open("ab")
-        # The node imports the same modules as this process, whether uring is installed or not.
+        # Pass on sys.path, so that the node imports the same code even if uring is not installed.
         paths = (self.environment.get("PYTHONPATH"), *sys.path)
         path = {"PYTHONPATH": os.pathsep.join(filter(None, paths))}
         environment = {**os.environ, **self.environment, **path}
@@ -119,7 +119,7 @@ class UringServer(ProcessProtocol):
         )
 
     def outReceived(self, data: bytes) -> None:
-        """Write output to the log file, and keep the end of it."""
+        """Write output to the log file, and keep its tail in memory."""
         self._output = (self._output + data)[-KEPT_BYTES:]
         if self._log is not None:
             self._log.write(data)
@@ -139,7 +139,7 @@ class UringServer(ProcessProtocol):
         return code
 
     def ended(self) -> Deferred[int | None]:
-        """Return a Deferred that fires with the exit code (None after a signal) at the end."""
+        """Return a Deferred that fires with the exit code, or None if killed by a signal."""
         if self._exit is None:
             raise RuntimeError(f"node {self.node_id} was never started")
         waiter: Deferred[int | None] = Deferred()
@@ -152,19 +152,19 @@ class UringServer(ProcessProtocol):
         return waiter
 
     def signal(self, name: str) -> None:
-        """Send a signal ("KILL", "STOP", "CONT", "TERM"); do nothing if the process has ended."""
+        """Send a signal ("KILL", "STOP", "CONT", "TERM"), unless the process has exited."""
         if self.running:
-            # It may have ended already, before all of its output was read.
+            # The process still counts as running after it exits, until all its output is read.
             with suppress(ProcessExitedAlready):
-                # Twisted knows only some signals by name.
+                # Pass the signal's number, because Twisted recognizes only a few names.
                 self.transport.signalProcess(signal.Signals[f"SIG{name}"])
 
     async def die(self) -> None:
-        """Kill the node as a power cut would, and return when it is gone."""
+        """Kill the node with SIGKILL to simulate a crash, and wait for it to exit."""
         await self.stop(signal_name="KILL")
 
     async def stop(self, timeout: float = 5.0, *, signal_name: str = "TERM") -> int | None:
-        """Ask the node to stop, kill it after ``timeout`` seconds; return its exit code."""
+        """Stop the node, killing it after ``timeout`` seconds, and return its exit code."""
         if self._exit is None:
             return None
         self._is_stopping = True

@@ -45,9 +45,7 @@ class _Put(_Get):
 
 
 class _Reply(Struct, gc=False):
-    """The fields needed to reply to a put.  The value is omitted so that it is not kept
-    in memory.
-    """
+    """The fields needed to reply to a put.  The value is omitted to save memory."""
 
     rid: int
     has_revision: bool

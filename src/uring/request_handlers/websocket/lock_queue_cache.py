@@ -38,9 +38,7 @@ class Listener(Protocol):
     """A client that is notified about its key in the queue."""
 
     def changed(self, revision: int) -> None:
-        """Called when the client's key or the front of the queue may have changed at
-        ``revision``.
-        """
+        """Called when the client's key or the queue's front may have changed at ``revision``."""
 
     def ended(self, error: UringError) -> None:
         """Called when the cached queue can no longer be kept up to date."""
@@ -128,9 +126,7 @@ class FollowedQueue(Sink):
             self.ended(replies.INTERNAL, None)
 
     async def _read(self) -> None:
-        """Load the queue.  A stale read is enough, because each client waits for its key
-        to appear.
-        """
+        """Load the queue.  A stale read is enough: each client waits for its key to appear."""
         page = self._page
         self._page = None
         query = first_page(self._engine, self._folder)

@@ -106,9 +106,7 @@ class Contender:
                 self._end(replies.reply(self._arguments.rid, 404, None, self._encode))
 
     async def _find_key(self) -> int:
-        """Return the client's fencing token if its key still exists with that token,
-        otherwise 0.
-        """
+        """Return the client's fencing token if its key still has that token, otherwise 0."""
         token = self._arguments.token
         (found,) = await read(self._engine, Range(self._key, keys_only=True))
         return token if found.items and found.items[0].create_revision == token else 0

@@ -136,9 +136,7 @@ class Session:
     # -- commands --------------------------------------------------------------------------------
 
     def run_list(self, texts: Sequence[Raw], commands: Commands, batch: replies.BatchReply) -> None:
-        """Run a batch's commands independently of each other, and collect the replies in
-        ``batch``.
-        """
+        """Run a batch's commands independently, and collect the replies in ``batch``."""
         self._submit()
         for position, text in enumerate(texts):
             self._run(text, commands, (batch, position))

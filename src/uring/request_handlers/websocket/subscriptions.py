@@ -144,9 +144,7 @@ class Subscriptions:
         self.add(rid, self.engine.watch(watch, sink))
 
     def check_room(self, rid: int) -> None:
-        """Raise BadRequest if ``rid`` is in use or the connection has too many watches
-        and locks.
-        """
+        """Raise BadRequest if ``rid`` is in use, or there are too many watches and locks."""
         if rid in self._streams:
             raise BadRequest(f"a watch or a lock of this connection has the rid {rid}; use another")
         if len(self._streams) >= self.limits.streams:
