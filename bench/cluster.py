@@ -46,7 +46,7 @@ def fetch(port: int, method: str, path: str, body: Any = None, timeout: float = 
 
 
 def cpu_seconds_of(process: int | None) -> float:
-    """Return the processor time of a process, with that of its children that have ended."""
+    """Return the CPU time of a process, with that of its children that have ended."""
     fields = Path(f"/proc/{process}/stat").read_text().rpartition(")")[2].split()
     return sum(map(int, fields[11:15])) / _TICKS
 
@@ -181,7 +181,7 @@ class Cluster:
                 return
 
     def cpu_seconds(self) -> float:
-        """Return the processor time that all nodes have used."""
+        """Return the CPU time that all nodes have used."""
         return sum(cpu_seconds_of(process.pid) for process in self.processes.values())
 
     def peak_megabytes(self) -> float:
@@ -192,7 +192,7 @@ class Cluster:
         return max(int(re.findall(r"VmHWM:\s+(\d+) kB", status)[0]) / 1024 for status in statuses)
 
     def forget_peaks(self) -> None:
-        """Measure the peak memory anew."""
+        """Measure the peak memory from now on."""
         for process in self.processes.values():
             Path(f"/proc/{process.pid}/clear_refs").write_text("5")  # proc_pid_clear_refs(5)
 

@@ -44,7 +44,7 @@ def go_command(cluster: Cluster, load: str, nodes: int = NODES, **options: objec
 
 
 def _run(cluster: Cluster, load: str, **options: object) -> Figures:
-    """Run a load, and add the processor time of the cluster."""
+    """Run a load, and add the CPU time of the cluster."""
     command = go_command(cluster, load, **options)
     before = cluster.cpu_seconds()
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

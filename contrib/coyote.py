@@ -21,7 +21,7 @@ import yaml
 from attrs import field, frozen
 
 TIMEOUT_SECONDS = 300.0
-"""For a command that names no time-out of its own."""
+"""For a command that names no timeout of its own."""
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -220,7 +220,7 @@ def _expectation(stream: str, text: str, wanted: bool, literal: bool) -> Expecta
 
 
 def run_entry(entry: Entry) -> Outcome:
-    """Run one command to its end, or to its time-out, and compare."""
+    """Run one command to its end, or to its timeout, and compare."""
     if entry.skip:
         return Outcome(entry)
     environment = dict(os.environ)

@@ -95,7 +95,7 @@ class Network:
             link.abort()
 
     def is_cut(self, pair: frozenset[int]) -> bool:
-        """Tell whether these two are cut off from each other."""
+        """Return whether these two are cut off from each other."""
         return pair in self._cut
 
     def opened(self, link: _Link) -> None:

@@ -33,7 +33,7 @@ def run(*words: str) -> str:
 
 
 def works(*words: str) -> bool:
-    """Tell whether a command exists and succeeds."""
+    """Return whether a command exists and succeeds."""
     try:
         run(*words)
     except (RuntimeError, OSError, subprocess.TimeoutExpired):
@@ -42,7 +42,7 @@ def works(*words: str) -> bool:
 
 
 def is_inside() -> bool:
-    """Tell whether this process has its namespaces."""
+    """Return whether this process has its namespaces."""
     return bool(os.environ.get(INSIDE))
 
 

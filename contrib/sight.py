@@ -80,7 +80,7 @@ class Sight:
         await self.until(reached, seconds, "they do not agree; see `status`")
 
     def agree(self, statuses: Statuses) -> bool:
-        """Tell whether all are there, and say the same of leader, members, and state."""
+        """Return whether all are there, and say the same of leader, members, and state."""
         known = [status for status in statuses.values() if status is not None]
         roles = [status["role"] for status in known]
         same = {(s["term"], s["leader"], s["applied_index"], len(s["members"])) for s in known}

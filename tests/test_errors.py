@@ -55,7 +55,7 @@ def _errors_in(nodes: list[ast.AST]) -> set[str]:
 
 
 def _is_text(node: ast.AST, errors: set[str], texts: set[str]) -> bool:
-    """Tell whether an expression holds the text of an error."""
+    """Return whether an expression holds the text of an error."""
     for each in ast.walk(node):
         match each:
             case ast.Call(func=ast.Name(id="str" | "repr"), args=[shown]):

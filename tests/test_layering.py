@@ -174,7 +174,7 @@ def package_of(module: str) -> str:
 
 
 def below(name: str, packages: Iterable[str]) -> bool:
-    """Tell whether ``name`` is one of ``packages`` or in one of them."""
+    """Return whether ``name`` is one of ``packages`` or in one of them."""
     return any(name == package or name.startswith(package + ".") for package in packages)
 
 
@@ -183,7 +183,7 @@ def is_for_etcd(module: str, target: str) -> bool:
 
 
 def may_import(module: str, target: str) -> bool:
-    """Tell whether ``module`` may import ``target``; both are modules of the project."""
+    """Return whether ``module`` may import ``target``; both are modules of the project."""
     package = package_of(module)
     if target in GROUPS or package_of(target) == package:
         return True

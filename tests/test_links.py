@@ -104,7 +104,7 @@ def broken_pointers(root, file):
 
 
 def _is_foreign(root, path):
-    """Tell whether a path is absolute, or in a folder of another project."""
+    """Return whether a path is absolute, or in a folder of another project."""
     folder, slash, _ = path.partition("/")
     is_ours = folder and any((base / folder).exists() for base in (root, root / "docs"))
     return slash and not is_ours

@@ -32,7 +32,7 @@ from tests.support.postgres import find_programs, running_postgres
 
 
 class Server(Cluster):
-    """A single server that is started elsewhere.  Its processor time is not measured."""
+    """A single server that is started elsewhere.  Its CPU time is not measured."""
 
     def __init__(self, name: str, port: int) -> None:
         super().__init__(Path(), Folder)

@@ -3,9 +3,9 @@
     echo 4 | python -m bench.clients.program asyncio 127.0.0.1:8081 put 64
 
 The arguments are the client, the node, the call (put, get, lock), and the number of tasks; with 0
-tasks, the program only starts.  It prints the processor time until the end of its first put.  For
+tasks, the program only starts.  It prints the CPU time until the end of its first put.  For
 each line of its input, it then repeats the call for so many seconds, and prints the number of
-calls, the time, the processor time and the memory.  It imports little, because its start and its
+calls, the time, the CPU time and the memory.  It imports little, because its start and its
 memory are measured.
 """
 
@@ -67,7 +67,7 @@ async def measure(driver: Driver, address: str, name: str, tasks: int) -> None:
 async def take_turn(
     driver: Driver, call: Callable[[str], Work], tasks: int, seconds: float
 ) -> tuple[int, float, float]:
-    """Repeat ``call``, and return the number of calls, the time and the processor time."""
+    """Repeat ``call``, and return the number of calls, the time and the CPU time."""
     counts = []
     began, used = time.monotonic(), time.process_time()
 

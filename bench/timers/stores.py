@@ -51,7 +51,7 @@ class Store(Protocol):
         """Return whether all timers that are due until ``time`` are deleted."""
 
     def cpu_seconds(self) -> float:
-        """Return the processor time that the servers have used."""
+        """Return the CPU time that the servers have used."""
 
 
 class UringStore:

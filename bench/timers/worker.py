@@ -2,7 +2,7 @@
 
     python -m bench.timers.worker uring 127.0.0.1:8081,127.0.0.1:8082 SET
 
-For each line of its input, it prints as JSON its processor time, its peak memory, and the delays
+For each line of its input, it prints as JSON its CPU time, its peak memory, and the delays
 since the previous line.  It imports only one library, because its memory is measured.
 
 In the asyncio worker, the timers whose names begin with BLOCKING wait for the line "wake".

@@ -44,7 +44,7 @@ class Workers:
     processes: list[subprocess.Popen[str]]
 
     def usage(self, request: str = "") -> Usage:
-        """Return the processor time of all, the memory of the largest, and the new delays."""
+        """Return the CPU time of all, the memory of the largest, and the new delays."""
         answers = []
         for process in self.processes:
             print(request, file=process.stdin, flush=True)

@@ -256,7 +256,7 @@ class HostTests(HostTestCase):
         await self.check(script, needs="gevent")
 
     async def test_frozen_time(self):
-        """Leases are renewed and time-outs end, also if the client is imported meanwhile."""
+        """Leases are renewed and timeouts end, also if the client is imported meanwhile."""
         script = """
             import asyncio, datetime, threading, freezegun, time_machine
             def blocking(name):

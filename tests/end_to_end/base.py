@@ -25,7 +25,7 @@ from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 
 START_SECONDS = WAIT_SECONDS
 REQUEST_SECONDS = 30.0
-"""The time-out of requests that are expected to get an answer."""
+"""The timeout of requests that are expected to get an answer."""
 SMALL_JOURNAL = "--journal-mb=16"
 
 

@@ -71,7 +71,7 @@ class CommandTests(CommandTestCase):
         check(path)
 
     async def test_node_that_hangs(self) -> None:
-        """A node that accepts the connection and says nothing costs its time-out, and no more."""
+        """A node that accepts the connection and says nothing costs its timeout, and no more."""
         cluster = await self.shared(1)
         with socket.socket() as silent:
             silent.bind(("127.0.0.1", 0))

@@ -148,7 +148,7 @@ class CountersTests(ProcessTestCase):
             await deferLater(self.reactor, 0.05)
 
     async def handed_over(self) -> bool:
-        """Tell whether every vnode is owned by whom it is assigned to; never by nobody."""
+        """Return whether every vnode is owned by whom it is assigned to; never by nobody."""
         client = self.clients[0]
         found = await client.rest.ring_handoffs()
         for handoff in found["handoffs"]:

@@ -109,7 +109,7 @@ class TroubleTests(BrowserTestCase):
         return (await client.execute_as("MRing", "Join", **about)).data
 
     async def test_handoffs(self) -> None:
-        """Vnodes that wait for their hand-off are shown."""
+        """Vnodes that wait for their handoff are shown."""
         cluster = await self.formed(1)
         client = cluster.clients[0]
         page = await self.opened(cluster.servers[0].address)

@@ -206,7 +206,7 @@ class ServingTests(ProcessTestCase):
         return answers
 
     async def is_heard(self, client: Client, node_id: int, age: float) -> bool:
-        """Tell whether a member has told of itself, and that was so many seconds ago or more."""
+        """Return whether a member has told of itself, and that was so many seconds ago or more."""
         lines = {line["id"]: line for line in await client.cluster()}
         return bool(lines[node_id].get("age", -1.0) >= age)
 

@@ -80,7 +80,7 @@ class StoryTests(ProcessTestCase):
         self.assertEqual(after["members"], before["members"])
 
     async def test_first_write_of_a_fresh_cluster(self) -> None:
-        """The founder of a cluster answers its first write; no time-out has to pass before."""
+        """The founder of a cluster answers its first write; no timeout has to pass before."""
         (port,) = free_ports(1)
         server = self.server(1, port, [], bootstrap=True)
         server.start()

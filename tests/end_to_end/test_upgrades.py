@@ -66,7 +66,7 @@ class UpgradeTests(ProcessTestCase):
             await self.until(register)
 
     async def agree_on(self, version: int) -> bool:
-        """Tell whether every node says that the cluster has ``version``."""
+        """Return whether every node says that the cluster has ``version``."""
         return {(await client.status())["feature_level"] for client in self.clients} == {version}
 
     async def waits_for(self, client: RaftClient, nodes: list[int]) -> None:

@@ -30,7 +30,7 @@ os.setsid()
 asyncio.run(main(sys.argv[1], sys.argv[2], float(sys.argv[3])))
 """
 LONG, SHORT = 2 * WAIT_SECONDS, 1.0
-"""A TTL that ends after the time-out of the tests, and the shortest one."""
+"""A TTL that ends after the timeout of the tests, and the shortest one."""
 
 
 class Worker(Running):
@@ -50,7 +50,7 @@ class Worker(Running):
 
 
 def is_running(process: int) -> bool:
-    """Tell whether there is such a process, even as a zombie."""
+    """Return whether there is such a process, even as a zombie."""
     return os.path.exists(f"/proc/{process}")
 
 

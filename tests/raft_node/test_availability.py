@@ -292,7 +292,7 @@ class CurrentTests(ServingTestCase):
         self.failureResultOf(self.follower().node.engine.catch_up(), Unavailable)
 
     def test_lost_leader(self) -> None:
-        """After an election time-out without a leader, watches and backups end, and stale reads."""
+        """After an election timeout without a leader, watches and backups end, and stale reads."""
         follower = self.follower()
         follower.serve()
         sink, local = Recorder(), Recorder()

@@ -134,7 +134,7 @@ class ThrottleTests(SynchronousTestCase):
         return harness.clock.seconds() - began
 
     def test_long_flush(self) -> None:
-        """If a flush takes longer than the request time-out, puts slow down but do not fail."""
+        """If a flush takes longer than the request timeout, puts slow down but do not fail."""
         while self.harness.directory.log.journal.used < JOURNAL_BYTES * 3 // 4:
             self.assertEqual(self.put(), 0)
         while self.harness.clock.seconds() < THROTTLE_SECONDS * 3 / 4:

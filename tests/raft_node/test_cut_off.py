@@ -26,7 +26,7 @@ class CutOffTests(NodeTestCase):
             self.follower.clock.advance(TICK)
 
     def test_repeatable_requests(self):
-        """Reads and writes with a key are answered after an election time-out, and only once."""
+        """Reads and writes with a key are answered after an election timeout, and only once."""
         write = self.follower.submit(Once("key", put("a", "b")))
         read = self.follower.query(get("a"))
         self.wait(0.8 * ELECTION)

@@ -102,7 +102,7 @@ class PostponedTests(LeaderTestCase):
         self.assertEqual([each.revision for each in heavy], [8, 9, 11, 12])
 
     def test_time_out(self):
-        """A request that makes progress has more time than the time-out."""
+        """A request that makes progress has more time than the timeout."""
         answers = []
         self.patch(state_machine, "ENTRY_BYTES", 1)
         self.engine.submit([delete(key) for key in self.keys], answers.extend)

@@ -315,7 +315,7 @@ class RemoveTests(MembershipTestCase):
         self.add(2)
         self.add(3)
         self.pending(self.harness.node.membership.request("remove-forced", 1))
-        for _ in range(30):  # longer than an election time-out, and shorter than two
+        for _ in range(30):  # longer than an election timeout, and shorter than two
             self.harness.pass_time(0.05)
             term = self.harness.node.raft.term
             for node in (2, 3):  # they are alive, and do not campaign
@@ -330,7 +330,7 @@ class RemoveTests(MembershipTestCase):
         self.add(3)
         done = self.harness.node.engine.transfer_leadership(3)
         written = self.harness.submit(put("beep", "boop"))
-        for _ in range(30):  # 1.5 s: longer than an election time-out, and shorter than two
+        for _ in range(30):  # 1.5 s: longer than an election timeout, and shorter than two
             self.harness.pass_time(0.05)
             term = self.harness.node.raft.term
             self.harness.node.peers.receive(2, [HeartbeatResponse(to=1, from_=2, term=term)])
@@ -345,7 +345,7 @@ class RemoveTests(MembershipTestCase):
         self.add(3)
         request = AdminRequest(to=1, from_=2, action="transfer", node_id=3, address="")
         self.harness.node.peers.receive(2, [request])
-        for _ in range(30):  # 1.5 s: longer than an election time-out, and shorter than two
+        for _ in range(30):  # 1.5 s: longer than an election timeout, and shorter than two
             self.harness.pass_time(0.05)
             term = self.harness.node.raft.term
             self.harness.node.peers.receive(2, [HeartbeatResponse(to=1, from_=2, term=term)])

@@ -252,7 +252,7 @@ class DiskTests(NodeTestCase):
         self.assertIsNone(self.successResultOf(harness.node.hand_over()))
 
     def test_leader_with_a_hanging_disk_steps_down(self) -> None:
-        """A write that hangs beyond an election time-out ends leadership, and /status says why."""
+        """A write that hangs beyond an election timeout ends leadership, and /status says why."""
         harness = self.leader()
         harness.submit(put("beep", "boop"))
         harness.clock.advance(0)

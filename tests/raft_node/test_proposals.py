@@ -40,7 +40,7 @@ from uring.raft_node.settings import NodeSettings
 
 
 def proposals(clock: Clock, limit_commands: int = 100_000, limit_bytes: int = 1 << 30) -> Proposals:
-    """Return what node 1 has in its second life, with time-outs of 5 seconds."""
+    """Return what node 1 has in its second life, with timeouts of 5 seconds."""
     settings = NodeSettings(
         node_id=1,
         address="127.0.0.1:8081",
@@ -344,7 +344,7 @@ class UnresolvedTests(ProposalsTestCase):
 
 class SweepTests(ProposalsTestCase):
     def test_proposed(self) -> None:
-        """After the time-out the outcome of a batch is unknown, and it is not proposed again."""
+        """After the timeout the outcome of a batch is unknown, and it is not proposed again."""
         self.add(put("a", "1"))
         self.take()
         self.clock.advance(4.9)
@@ -383,7 +383,7 @@ class SweepTests(ProposalsTestCase):
         self.assertEqual(len(self.told), 2)
 
     def test_applied_late(self) -> None:
-        """A batch that applies after its time-out answers nobody a second time."""
+        """A batch that applies after its timeout answers nobody a second time."""
         self.add(put("a", "1"))
         _, data = self.take()
         self.clock.advance(5)

@@ -157,7 +157,7 @@ class DirectoryTests(DataTestCase):
 
     @slow
     async def test_clients_continue(self):
-        """A watch, a hand-off and a repeated request go on where they were with format 1."""
+        """A watch, a handoff and a repeated request go on where they were with format 1."""
         self.unpack(FORMAT_1, "killed")
         await self.serve(FORMAT_1)
         old = self.recorded["contents"]

@@ -187,7 +187,7 @@ class NumberTests(SynchronousTestCase):
             self.assertIn("--id=N with N from 1", str(error))
 
     def test_election_and_heartbeat(self) -> None:
-        """An election time-out below three heartbeats is refused, and the least one is named."""
+        """An election timeout below three heartbeats is refused, and the least one is named."""
         self.assertEqual(parse("--heartbeat-ms", "50", "--election-ms", "150").election_ms, 150)
         error = self.assertRaises(UsageError, parse, "--heartbeat-ms", "50", "--election-ms", "149")
         self.assertIn("--election-ms=150", str(error))

@@ -74,7 +74,7 @@ class Response:
 
 
 def complete(received: bytes) -> bool:
-    """Tell whether a whole response with a Content-Length is there."""
+    """Return whether a whole response with a Content-Length is there."""
     head, separator, body = received.partition(b"\r\n\r\n")
     if not separator:
         return False
@@ -85,7 +85,7 @@ def complete(received: bytes) -> bool:
 
 
 def has_head(received: bytes) -> bool:
-    """Tell whether all headers are there; a response to HEAD has nothing else."""
+    """Return whether all headers are there; a response to HEAD has nothing else."""
     return b"\r\n\r\n" in received
 
 
@@ -102,7 +102,7 @@ def parse(received: bytes) -> Response:
 
 
 def has_code(response: Response) -> bool:
-    """Tell whether a refusal says by a known code, in the usual form, what is wrong."""
+    """Return whether a refusal says by a known code, in the usual form, what is wrong."""
     return (
         response.headers["content-type"] == "application/problem+json"
         and ERRORS[response.json()["code"]].status == response.code
@@ -229,7 +229,7 @@ class SiteTestCase(TestCase):
                 transport.abortConnection()
         for session in list(self.site.websockets.open):
             session.dropConnection(abort=True)
-        # Autobahn gathers time-outs in buckets, which outlive the connections that they were for.
+        # Autobahn gathers timeouts in buckets, which outlive the connections that they were for.
         for call in self.reactor.getDelayedCalls():
             call.cancel()
 

@@ -40,7 +40,7 @@ class LocalCluster(NamedTuple):
 
 
 def _is_safe() -> bool:
-    """Tell whether only this user can write to the directory: others can create names in /tmp."""
+    """Return whether only this user can write to the directory: others can create names in /tmp."""
     try:
         found = DIRECTORY.lstat()
     except OSError:

@@ -278,7 +278,7 @@ class EtcdEngine(WithoutMembers):
             return Refused(error.code, str(error)) if error.status < 500 else error
         if isinstance(problem, UringError):
             return problem
-        self.runtime.log_error("a request to etcd has failed", problem)
+        self.runtime.log_error("a request to etcd failed", problem)
         return InternalError("the request failed unexpectedly, and the reason was logged")
 
     async def _apply_with_grant(self, grant: Grant, txn: Txn, permit: Permit) -> list[Any]:

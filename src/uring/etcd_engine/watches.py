@@ -161,7 +161,7 @@ class EtcdWatch:
 
     def _failed(self, failure: Any) -> None:
         if not failure.check(CancelledError):
-            self._runtime.log_error("a watch has failed", failure.value)
+            self._runtime.log_error("a watch failed with an unexpected error", failure.value)
             self.end(InternalError(FAILED))
 
     def _resume(self) -> None:

@@ -83,7 +83,8 @@ class OutgoingMessages:
 
     def forwarded(self, by: int) -> None:
         follower = self._follower(by)
-        follower.has_clients = follower.has_forwarded = True
+        follower.has_clients = True
+        follower.has_forwarded = True
 
     def awaited(self, by: int, index: int) -> None:
         """Record that follower ``by`` is waiting for the entry at ``index``, which it forwarded."""

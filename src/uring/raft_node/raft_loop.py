@@ -343,7 +343,8 @@ class RaftLoop:
         job = self.node.transfers.install(meta)
         # The deferred commit index refers to the log that is being replaced.
         self._unwritten_commit = None
-        self._is_writing = context.installing = True
+        self._is_writing = True
+        context.installing = True
 
         def state_replaced() -> None:
             job.done()
@@ -352,7 +353,8 @@ class RaftLoop:
 
             def written() -> None:
                 batch.done()
-                self._is_writing = context.installing = False
+                self._is_writing = False
+                context.installing = False
                 # The core dropped any read index replies from members that it did not know yet.
                 self.node.reads.ask_again()
                 self.node.transfers.installed()

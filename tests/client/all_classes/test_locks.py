@@ -67,7 +67,7 @@ class LockTests:
         self.assertEqual(self.keys(), [])
 
     def test_timeout(self):
-        """A time-out leaves no key."""
+        """A timeout leaves no key."""
         with self.new_client().lock("jobs") as lock:
             for wait in (0, 0.001, 0.1):
                 self.assertRaises(LockTimeout, self.client.lock("jobs", wait=wait).acquire)

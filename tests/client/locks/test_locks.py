@@ -222,7 +222,7 @@ class LockTests(MemoryClusterTestCase):
         self.assertEqual(refusal.holders, ("paid",))
 
     def test_wait(self) -> None:
-        """After a time-out, no key remains; without waiting, the time-out comes at once."""
+        """After a timeout, no key remains; without waiting, the timeout comes at once."""
         self.held()
         patient = self.start(self.lock("jobs", TTL, wait=5.0).acquire())
         self.failureResultOf(self.start(self.lock("jobs", TTL, wait=0).acquire()), LockTimeout)
@@ -263,7 +263,7 @@ class UnknownTests(MemoryClusterTestCase):
         self.assertEqual(self.cluster.lessor.measured, 0)
 
     def test_nobody_there(self) -> None:
-        """If no node can be reached, acquiring fails after the time-out."""
+        """If no node can be reached, acquiring fails after the timeout."""
         self.cluster.leave()
         taking = self.start(self.lock("jobs", TTL).acquire())
         self.pass_time(TIMEOUT_SECONDS + RELEASE_SECONDS)

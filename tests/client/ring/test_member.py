@@ -124,7 +124,7 @@ class Storage:
 
 
 class OwnershipTests(SynchronousTestCase):
-    """Vnodes that a member gets, hands off, or loses without a hand-off."""
+    """Vnodes that a member gets, hands off, or loses without a handoff."""
 
     def setUp(self) -> None:
         self.owner, self.last = "n1", 4
@@ -210,7 +210,7 @@ class OwnershipTests(SynchronousTestCase):
         self.assertEqual(self.joined, [True, False])
 
     def test_not_handed_off(self) -> None:
-        """The data stays if the hand-off was refused, or if a third node has the vnode."""
+        """The data stays if the handoff was refused, or if a third node has the vnode."""
         for status, owner in ((409, "n1"), (409, "n2"), (504, "n1"), (200, "n3")):
             self.setUp()
             self.after_finish = status, owner

@@ -107,7 +107,7 @@ class TransportTests(TransportTestCase):
             self.assertIn(part, text)
 
     def test_retry(self) -> None:
-        """All nodes are tried again until the time-out, with increasing pauses."""
+        """All nodes are tried again until the timeout, with increasing pauses."""
         self.behaviours = {name: lambda: succeed(Response(503)) for name in ("a:1", "b:1")}
         answer = self.ask(self.transport("a:1", "b:1", retry=True), Request("GET", "/"))
         self.clock.pump([0.05] * 100)
@@ -118,7 +118,7 @@ class TransportTests(TransportTestCase):
         self.assertLess(len(self.asked), 30)
 
     def test_time_is_up(self) -> None:
-        """A call ends at its time-out, whatever the nodes do."""
+        """A call ends at its timeout, whatever the nodes do."""
         behaviours: list[Behaviour] = [
             lambda: succeed(Response(503)),
             lambda: fail(error.ConnectionRefusedError()),

@@ -133,7 +133,7 @@ def before(step: Step) -> int:
 
 
 def fits(step: Step) -> bool:
-    """Tell whether some ring with these loads is without clashes, wherever it came from."""
+    """Return whether some ring with these loads is without clashes, wherever it came from."""
     size = len(step.after)
     most = max(high for _, high in bounds(size, step.nodes))
     return most <= size // step.replicas and len(step.nodes) >= chromatic(size, step.replicas)

@@ -1,4 +1,4 @@
-"""Hand-offs between workers: each vnode always has one owner."""
+"""Handoffs between workers: each vnode always has one owner."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ class HandoffTests(RingTestCase):
         self.assertEqual(self.pending(), {})
 
     def test_assigned_anew(self) -> None:
-        """A hand-off has no effect if the vnode was assigned to another node in the meantime."""
+        """A handoff has no effect if the vnode was assigned to another node in the meantime."""
         self.join("b")
         vnode = next(iter(self.pending()))
         outdated = self.finish(vnode, self.a)
@@ -124,7 +124,7 @@ class HandoffTests(RingTestCase):
         self.assertEqual(self.ring().names[self.ring().owners[vnode]], "a")
 
     def test_ended_processes(self) -> None:
-        """A hand-off has no effect if the process of either node has ended."""
+        """A handoff has no effect if the process of either node has ended."""
         b = self.join("b")
         vnode = next(iter(self.pending()))
         ring = self.ring()

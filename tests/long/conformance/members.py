@@ -76,7 +76,7 @@ class Member:
         self.apply_work: deque[StorageApply] = deque()
 
     def must_sync(self, work: StorageAppend | None) -> bool:
-        """Tell whether a Ready has to be durable before its messages are sent."""
+        """Return whether a Ready has to be durable before its messages are sent."""
         if work is None:
             return False
         old, new = self._hard_state, work.hard_state or self._hard_state

@@ -181,7 +181,7 @@ class Scenario:
         return False
 
     def is_complete(self) -> bool:
-        """Tell whether there are a primary and two replicas, one of them synchronous."""
+        """Return whether there are a primary and two replicas, one of them synchronous."""
         replicas = [each.status() for each in self.members if each.is_replica]
         is_safe = any(status.get("sync_standby") for status in replicas)
         return is_safe and len(replicas) == 2 and self.primary() is not None

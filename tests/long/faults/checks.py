@@ -49,7 +49,7 @@ def sights(operations: Iterable[Operation]) -> list[Sight]:
 
 
 def took_effect(operation: Operation) -> bool:
-    """Tell whether the client was told that its write changed the key."""
+    """Return whether the client was told that its write changed the key."""
     return operation.known and (operation.kind != "cas" or bool(operation.answer[0]))
 
 

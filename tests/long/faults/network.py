@@ -58,7 +58,7 @@ class Namespaces:
         self.throttles = self._shapes("tbf", *_bucket(1000))
 
     def _shapes(self, *discipline: str) -> bool:
-        """Tell whether this kernel has a queueing discipline."""
+        """Return whether this kernel has a queueing discipline."""
         if not works("tc", "qdisc", "add", "dev", "lo", "root", *discipline):
             return False
         run("tc", "qdisc", "del", "dev", "lo", "root")

@@ -106,7 +106,7 @@ class Workers:
         return max(self.journals.owners[each].begin for each in partitions)
 
     def are_served_since(self, partitions: Iterable[int], moment: float) -> bool:
-        """Tell whether each of these partitions has got an owner after ``moment``."""
+        """Return whether each of these partitions has got an owner after ``moment``."""
         self.journals.read()
         return all(self.journals.owners[each].begin > moment for each in partitions)
 

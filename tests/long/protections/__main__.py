@@ -47,7 +47,7 @@ def trial(test: str, edits: Iterable[Edit] = ()) -> str:
 
 
 def prove(test: str) -> bool:
-    """Tell whether a test passes as it is, and fails in the expected way with each of its bugs."""
+    """Return whether a test passes as it is, and fails as expected with each of its bugs."""
     print(test, flush=True)
     output = trial(test)
     if "PASSED (successes=1)" not in output:

@@ -18,7 +18,7 @@ OTHERS = "^/(?!watch)"
 class SchemaTests(ProcessTestCase):
     """Requests that are generated from the OpenAPI document alone."""
 
-    timeout = 3 * TEST_SECONDS  # schemathesis needs a minute of processor time for a test
+    timeout = 3 * TEST_SECONDS  # schemathesis needs a minute of CPU time for a test
 
     async def clean(self, name: str, run: Run) -> None:
         """Nothing is found."""

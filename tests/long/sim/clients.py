@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 KEYS = ("a", "b", "c")
 PATIENCE = (3.0, 3.0, 3.0, 0.2)
-"""Seconds after which a client hangs up; the node's own time-out is shorter than the longest."""
+"""Seconds after which a client hangs up; the node's own timeout is shorter than the longest."""
 ATTEMPTS = 5
 """How often a client asks for the same thing if it is not answered."""
 

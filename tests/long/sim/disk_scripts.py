@@ -122,13 +122,13 @@ def _lose_disk(runner: ScriptRunner, host: Host) -> None:
 
 
 def _knows_vote(runner: ScriptRunner, node: int, new: int) -> bool:
-    """Tell whether ``node`` has applied that ``new`` has a vote."""
+    """Return whether ``node`` has applied that ``new`` has a vote."""
     life = runner.life(node)
     return life is not None and new in life.node.raft.conf_state.voters
 
 
 def _is_connected(runner: ScriptRunner, node: int, host: Host, until: float = 1e9) -> bool:
-    """Tell whether ``node`` is connected with the present process of ``host``, or time is over."""
+    """Return whether ``node`` is connected to the current process of ``host``, or time is up."""
     life = runner.life(node)
     if runner.world.now >= until:
         return True

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from tests.long.sim.world import World
 
 CALM_SECONDS = 40.0
-"""After the last fault, everything must be well within so long: 80 election time-outs."""
+"""After the last fault, everything must be well within so long: 80 election timeouts."""
 QUIET_SECONDS = 2.0
 """How long clients go on as before, without faults."""
 ANSWER_SECONDS = 0.2

@@ -85,7 +85,7 @@ def relevant(operations: Iterable[Operation]) -> list[Operation]:
 
 
 def is_linearizable(operations: Iterable[Operation], initial: str | None = None) -> bool:
-    """Tell whether the operations, all on one key, can have happened one after the other."""
+    """Return whether the operations, all on one key, can have happened one after the other."""
     todo = sorted(relevant(operations), key=lambda each: each.called)
     must = sum(1 << i for i, each in enumerate(todo) if each.known)
     seen: set[tuple[int, str | None]] = set()

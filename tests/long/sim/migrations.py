@@ -202,7 +202,7 @@ class Migrations:
         self._until(lambda: any(each.is_held for each in self.locks), "nobody has the lock")
 
     def _is_settled(self):
-        """Tell whether all workers are registered, and work on their shares as they are stored."""
+        """Return whether all workers are registered, and work on their stored shares."""
         if self.world.leader() is None:
             return False
         stored = self._keys(f"partitions/{NAME}/owners/")

@@ -27,7 +27,7 @@ NAME, COUNT, COUNT_MAX = "jobs", 4, 16
 
 
 def overlap(one: Partition, other: Partition) -> bool:
-    """Tell whether some keys belong to both partitions, which may have been counted differently."""
+    """Return whether some keys belong to both partitions, whose sets may differ in size."""
     count = min(one.count, other.count)
     return one.number % count == other.number % count
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 STOPPED = "it was asked to stop"
 """Why a process ends that is stopped as the service is."""
 LONELY_SECONDS = 2.0
-"""How long a leader may go on without hearing from a majority: four election time-outs."""
+"""How long a leader may go on without hearing from a majority: four election timeouts."""
 
 
 class Violation(BaseException):
@@ -67,7 +67,7 @@ class Durable:
         return self._log.hard_state
 
     def holds(self, index: int, term: int) -> bool:
-        """Tell whether the entry is there, or compacted because it was applied."""
+        """Return whether the entry is there, or compacted because it was applied."""
         if index in self._log.terms:
             return self._log.terms[index] == term
         record = self._tables.get(COVERED)
@@ -298,7 +298,7 @@ class Properties:
         return "" if conf.voters else "nobody"
 
     def _has_its_disk(self, life: Life, voter: int) -> bool:
-        """Tell whether ``voter`` has the disk that the log records for it, as ``life`` knows it."""
+        """Return whether ``voter`` has the disk recorded for it in the log, as ``life`` knows it."""
         member = life.node.context.members.get(voter)
         return member is None or member.instance == self.world.hosts[voter].instance
 

@@ -102,7 +102,7 @@ class Balancer(Repeater):
     _strategy: str = field(init=False)
     _leases: dict[str, int] = field(factory=dict, init=False)
     _handoffs: list[dict[str, Any]] = field(factory=list, init=False)
-    """Some hand-offs that were possible once; requests to finish them may come late."""
+    """Some handoffs that were possible once; requests to finish them may come late."""
 
     def __attrs_post_init__(self) -> None:
         self.random = self.world.random("ring")

@@ -117,7 +117,7 @@ class ScriptRunner:
         return life if life is not None and life.node is not None else None
 
     def leads(self, node: int, after: int = 0) -> bool:
-        """Tell whether ``node`` leads a term later than ``after``."""
+        """Return whether ``node`` leads a term later than ``after``."""
         life = self.life(node)
         return life is not None and life.node.raft.is_leader and life.node.raft.term > after
 
@@ -173,12 +173,12 @@ class ScriptRunner:
 
 
 def between(one: Life, other: Life, some: Iterable[int]) -> bool:
-    """Tell whether a message would enter or leave the group ``some``."""
+    """Return whether a message would enter or leave the group ``some``."""
     return (one.id in some) is not (other.id in some)
 
 
 def is_durable(life: Life, index: int, term: int) -> bool:
-    """Tell whether a node has an entry on its disk."""
+    """Return whether a node has an entry on its disk."""
     log = life.directory.log
     if log.database.health.failure is not None:
         return False
@@ -186,7 +186,7 @@ def is_durable(life: Life, index: int, term: int) -> bool:
 
 
 def own_is_durable(runner: ScriptRunner, node: int) -> bool:
-    """Tell whether a leader's first entry of its term is on its own disk."""
+    """Return whether a leader's first entry of its term is on its own disk."""
     life = runner.life(node)
     return life is not None and is_durable(
         life, life.node.context.directory.log.last_index(), life.node.raft.term
@@ -194,7 +194,7 @@ def own_is_durable(runner: ScriptRunner, node: int) -> bool:
 
 
 def has(runner: ScriptRunner, node: int, index: int) -> bool:
-    """Tell whether the log of a node reaches ``index`` on its disk."""
+    """Return whether the log of a node reaches ``index`` on its disk."""
     life = runner.life(node)
     return life is not None and life.directory.log.last_index() >= index
 

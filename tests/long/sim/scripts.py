@@ -75,7 +75,7 @@ def figure_8(runner: ScriptRunner, random: Random) -> Script:
 
 
 def can_shrink(runner: ScriptRunner) -> bool:
-    """Tell whether members can be removed by force: those that stay must have their disks."""
+    """Return whether members can be removed by force: those that stay must have their disks."""
     return runner.settled() is not None and not runner.world.operators.lost
 
 

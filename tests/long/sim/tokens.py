@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 ROLES = ("admin", "admin", "write", "read")
 KEY = "guarded"
 STALE_SECONDS = 0.53
-"""A node may know the tokens of so long ago: an election time-out by the slowest clock."""
+"""A node may know the tokens of so long ago: an election timeout by the slowest clock."""
 SECRET = "secret"
 ADMIN = Token("a" * 16, tokens.digest(SECRET), "admin")
 PREFIXED = Token("b" * 16, tokens.digest(SECRET), "write", ("lock/", "fenced"))

@@ -73,7 +73,7 @@ class Upgrade:
             self.world.end(host.life, f"it is {what}", power=False)
 
     def refused(self, host: Host) -> bool:
-        """Tell whether a process may have ended because its program is too old; mend that.
+        """Return whether a process may have ended because its program is too old; mend that.
 
         Only who went back may: a cluster waits for everybody else.
         """

@@ -1,4 +1,4 @@
-"""The ring at both doors: pages, plans, hand-offs, and what is refused."""
+"""The ring at both doors: pages, plans, handoffs, and what is refused."""
 
 from __future__ import annotations
 

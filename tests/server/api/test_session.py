@@ -110,7 +110,7 @@ class ConversationTests(SessionTestCase):
         self.assertEqual(self.engine.applied, 0)
 
     def test_errors_of_the_node(self) -> None:
-        """No leader is 503; a time-out is 504 and says that the outcome is unknown."""
+        """No leader is 503; a timeout is 504 and says that the outcome is unknown."""
         self.select("KV")
         self.engine.error = Unavailable("no leader")
         self.assertEqual(self.ask({"Put": {"rid": 1, "key": "k", "store": "v"}})["code"], 503)

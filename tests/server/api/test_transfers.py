@@ -1,4 +1,4 @@
-"""Hand-offs as in the first release: BeginHandoff, then FinishHandoff or CancelHandoff."""
+"""Handoffs as in the first release: BeginHandoff, then FinishHandoff or CancelHandoff."""
 
 from tests.support.http import SiteTestCase
 

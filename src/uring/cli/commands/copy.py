@@ -55,7 +55,8 @@ class Copy:
     def run(self, advance: Callable[[int], object] = lambda keys: None) -> None:
         """Copy what has changed, calling ``advance`` with the number of keys in each page."""
         present: dict[bytes, int] = {}
-        self.leased = self.owners = 0
+        self.leased = 0
+        self.owners = 0
         for page in self._reader.pages(self._source):
             lasting = [each for each in page if not each.lease]
             items = [each for each in lasting if not _assigns_work(self._prefix + each.key)]

@@ -74,7 +74,8 @@ class Conversation:
         self._engines = engines
         self._on_message = on_message
         self._on_close = on_close
-        self.is_open = self.is_connected = False
+        self.is_open = False
+        self.is_connected = False
         self._gathered: list[Any] = []
         self._replies: list[Any] = []
         self._changed = Condition(engines.host)
@@ -104,7 +105,8 @@ class Conversation:
             order=CommandOrder(is_strict=not is_shared),
             encode=msgspec.to_builtins if is_shared else dumps,
         )
-        self.is_open = self.is_connected = True
+        self.is_open = True
+        self.is_connected = True
 
     def send(self, *messages: Any) -> None:
         """Execute commands.  If others are in flight, wait briefly to batch them into one request.

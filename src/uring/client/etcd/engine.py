@@ -28,7 +28,7 @@ class RunningEngine:
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         runtime = runtime_in(host)
         limits = given.limits
-        # The client repeats a write until its time-out, so the marker must last as long.
+        # The client repeats a write until its timeout, so the marker must last as long.
         marker_seconds = max(KEEP_SECONDS, min(limits.timeout, 86_400))
         self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
         self.engine.follows_all_members = False

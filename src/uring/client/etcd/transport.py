@@ -155,7 +155,7 @@ class EtcdTransport(failover.Transport):
 
 
 def _is_too_large(command: Command) -> bool:
-    """Tell whether a node would refuse a command that is sent by REST, because of its size."""
+    """Return whether a node would refuse a command that is sent by REST, because of its size."""
     if command.name != "Put":
         return len(command.text) > Limits().body_bytes
     value = from_json(command.fields["store"])

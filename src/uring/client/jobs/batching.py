@@ -137,7 +137,8 @@ class Writer:
 
     def _next_batch(self) -> list[_Write]:
         batch: dict[str, _Write] = {}  # a transaction cannot change a key twice
-        operations = characters = 0
+        operations = 0
+        characters = 0
         for each in self._waiting:
             operations += max(len(each.comparisons), len(each.changes))
             characters += sum(len(it["Put"]["store"]) for it in each.changes if "Put" in it)

@@ -35,7 +35,8 @@ class JobClock:
         self._on_change = on_change
         self._origin: float | None = None
         """The cluster's time when the monotonic clock was zero."""
-        self._was_compared = self._is_wanted = False
+        self._was_compared = False
+        self._is_wanted = False
         self._changed = Condition(self._runtime)
 
     def is_wrong(self) -> bool:

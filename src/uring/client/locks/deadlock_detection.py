@@ -28,7 +28,8 @@ class Block:
     """The stack frame that contains the block, or None once the block has exited."""
 
     def end(self) -> None:
-        self.lock = self.frame = None
+        self.lock = None
+        self.frame = None
 
 
 _blocks: ContextVar[tuple[Block, ...]] = ContextVar("uring_blocks", default=())

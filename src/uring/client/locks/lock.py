@@ -253,7 +253,7 @@ class Lock(FencedKey):
             # Later, the lease may have expired only because the release has taken so long.
             if not await place.leave(was_held) and self._runtime.seconds() < valid_until:
                 self._report_loss("its key was removed")
-        except (UringError, self._runtime.Cancelled) as error:  # the latter is the time-out
+        except (UringError, self._runtime.Cancelled) as error:  # the latter is the timeout
             log = self._runtime.log
             log.info("could not release {name} yet: {error}", name=self.name, error=error)
 

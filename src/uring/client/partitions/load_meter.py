@@ -72,7 +72,7 @@ class LoadMeter:
 
 
 def _is_above(high: list[float], low: list[float]) -> bool:
-    """Tell whether samples are clearly above others; one may have been taken during the change."""
+    """Return whether samples are clearly above others; one may date from during the change."""
     if sum(high) * len(low) <= STEP * sum(low) * len(high):
         return False
     return min(high) > max(low) or (len(low) > RECENT_SAMPLES and min(high) > max(low[1:]))

@@ -118,7 +118,7 @@ class Report:
 
 
 def _has_changed(old: Mapping[int, float], new: Mapping[int, float]) -> bool:
-    """Tell whether loads have changed noticeably."""
+    """Return whether loads have changed noticeably."""
     if old.keys() != new.keys():
         return True
     changes = [new[number] - old[number] for number in new]

@@ -279,7 +279,7 @@ class RingMember:
     async def _read_ring(self) -> None:
         """Read the ring, and serve exactly the vnodes that this member owns.
 
-        The data of vnodes that were taken without a hand-off stays: the new owner does not have it.
+        The data of vnodes that were taken without a handoff stays: the new owner does not have it.
         """
         async with self._lock:
             self._changed = False
@@ -345,7 +345,8 @@ class RingMember:
             self._frozen.add(vnode)
             await self.vnodes.frozen(vnode)
             await self._send(handoff)
-            is_open = is_finished = True
+            is_open = True
+            is_finished = True
             await self._ask("FinishHandoff", vnode=vnode, lease=lease, joined=handoff["joined"])
             is_open = False
         except Exception as error:

@@ -58,7 +58,7 @@ class Facade:
         Facade._instances.setdefault(id(self._core), self)
 
     def _is_inherited(self, name: str) -> bool:
-        """Tell whether a forked child calls the method ``name``; raise if that is not allowed."""
+        """Return whether a forked child calls the method ``name``; raise if that is not allowed."""
         if self._loop is None:
             if name in _BINDING and not self._can_fork:
                 self._loop = process_loop()

@@ -137,7 +137,7 @@ class Transport(ABC):
         """
 
     def _has_node(self, request: Call) -> bool:
-        """Tell whether the present endpoint can be asked without :meth:`_find_node`."""
+        """Return whether the present endpoint can be asked without :meth:`_find_node`."""
         return True
 
     async def _find_node(self, request: Call, limits: Limits) -> Mapping[str, UringError]:
@@ -313,14 +313,14 @@ def _is_worth_another_round(
 
 
 def _is_from_node(request: Call, answer: Answer) -> bool:
-    """Tell whether a node has answered, and not a proxy that may have passed the request on."""
+    """Return whether a node has answered, and not a proxy that may have passed the request on."""
     if answer.code in (404, 503):
         return isinstance(answer.data, Mapping) and "code" in answer.data
     return answer.code >= 400 or request.is_read or not isinstance(answer.data, str)
 
 
 def _may_try_elsewhere(request: Call, error: UringError) -> bool:
-    """Tell whether another node may be asked: nothing happened, or it may happen again."""
+    """Return whether another node may be asked: nothing happened, or it may happen again."""
     may_repeat = request.is_read or request.repeatable
     return isinstance(error, Unavailable) or (not error.definite and may_repeat)
 

@@ -181,7 +181,7 @@ class NodeTransport(Transport):
         return self._serves(_needs_websocket(request))
 
     def _serves(self, needs_websocket: bool) -> bool:
-        """Tell whether a call can be sent now."""
+        """Return whether a call can be sent now."""
         node = self._node
         if node is None:
             return self._http is not None

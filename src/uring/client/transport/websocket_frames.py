@@ -37,7 +37,8 @@ _BINARY = 2
 _CLOSE = 8
 _PING = 9
 _PONG = 10
-_FINAL = _MASKED = 0x80
+_FINAL = 0x80
+_MASKED = 0x80
 _NORMAL_CLOSURE = (1000).to_bytes(2)
 _GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _STATUS = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
@@ -270,7 +271,8 @@ class WebSocket:
             self.abort("the server sent an invalid frame")
 
     def connection_lost(self, error: BaseException | None) -> None:
-        self.is_open = self.is_connected = False
+        self.is_open = False
+        self.is_connected = False
         self._error = error
         if self._aborting is not None:
             self._aborting.cancel()

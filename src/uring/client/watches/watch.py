@@ -268,7 +268,8 @@ class Watch(Subscription[News]):
             fields["prefix"] = self.prefix
         if self.channel != "uring":
             if self._snapshot:
-                fields["snapshot"] = self._begins = True
+                fields["snapshot"] = True
+                self._begins = True
             elif self._next is not None:
                 fields["from"] = self._next
         self._repeated = self._received_of_next
@@ -306,7 +307,8 @@ class Watch(Subscription[News]):
                     self._advance()
                 self._state_changed.notify()
             case {"Compacted": _}:  # a snapshot follows
-                self._snapshot = self._begins = True
+                self._snapshot = True
+                self._begins = True
             case {"Ended": body}:
                 error = error_from(body.get("code", Unavailable.status), body.get("error"))
                 self._context.runtime.log.debug("a subscription was closed: {error}", error=error)

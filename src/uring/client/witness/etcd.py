@@ -23,7 +23,8 @@ _HEADERS = 1
 _RST_STREAM = 3
 _SETTINGS = 4
 _GOAWAY = 7
-_END_STREAM = _ACK = 1
+_END_STREAM = 1
+_ACK = 1
 _END_HEADERS = 4
 _HEADER, _TERM, _TOKEN, _TTL, _GRANTED_TTL = 1, 4, 2, 3, 4
 """The protobuf field numbers in etcd's responses."""

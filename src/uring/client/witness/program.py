@@ -62,7 +62,7 @@ _DELAY_SECONDS = 0.25
 _ANSWER_SECONDS = 5.0
 _FINAL = (200, 204, 404)
 _POLL_SECONDS_MAX = 3600.0
-"""poll() refuses time-outs of more than 24 days."""
+"""poll() refuses timeouts of more than 24 days."""
 _SECURE = "https://"
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 """The Linux system call numbers, which are the same across architectures."""
@@ -248,7 +248,7 @@ class LeaseWatcher(Thread):
         return self._valid_until() and self._valid_until() + self.ttl * MARGIN / 2
 
     def _is_busy(self, now: float) -> bool:
-        """Tell whether the worker is late because it is busy, not paused or silent for too long."""
+        """Return whether the late worker is just busy, rather than paused or silent too long."""
         renewed_at = self._times[BY_WORKER] - self.ttl * (1 - MARGIN)
         if now - renewed_at > self.silent_for:
             return False
@@ -267,7 +267,7 @@ class LeaseWatcher(Thread):
         """Return the first final status of a request for the lease, or 0 after ``limit`` seconds.
 
         The request may be repeated, so each endpoint gets it when the one before has failed or is
-        late.  Threads send it, because the lookup of a name has no time-out.
+        late.  Threads send it, because the lookup of a name has no timeout.
         """
         answers: SimpleQueue[tuple[str, int]] = SimpleQueue()
         endpoints = self.endpoints

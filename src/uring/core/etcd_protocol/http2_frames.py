@@ -36,7 +36,8 @@ class Reason(IntEnum):
     ENHANCE_YOUR_CALM = 11
 
 
-END_STREAM = ACK = 0x1
+END_STREAM = 0x1
+ACK = 0x1
 END_HEADERS, PADDED, WITH_PRIORITY = 0x4, 0x8, 0x20
 """HTTP/2 frame flags."""
 

@@ -44,14 +44,17 @@ def is_first_time(
     if record == _HEAD.pack(incarnation, sequence):  # Fast path: batches usually arrive in order.
         transaction.put(key, _HEAD.pack(incarnation, sequence + 1))
         return True
-    known = settled = applied = 0
+    known = 0
+    settled = 0
+    applied = 0
     if record is not None:
         known, settled = _HEAD.unpack_from(record)
         applied = int.from_bytes(record[_HEAD_BYTES:], "big")
     if incarnation < known:
         return False
     if incarnation > known:
-        settled = applied = 0
+        settled = 0
+        applied = 0
     if sequence < settled or applied >> (sequence - settled) & 1:
         return False
     # Advance the floor, but never past this batch, whose bit has yet to be set.

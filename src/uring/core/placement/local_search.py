@@ -127,7 +127,8 @@ class _Search:
 
     def _exchange(self) -> None:
         """Run the tabu search, then restore the best placement that it found."""
-        step = idle = 0
+        step = 0
+        idle = 0
         budget = self.budget
         self._tabu.clear()
         while self.costs and idle < budget.idle_steps and self._evaluated < budget.exchanges:

@@ -102,8 +102,6 @@ class Ring:
     moved: dict[int, int] = field(factory=dict)
     folded: Owners = field(factory=lambda: unowned(0))
     """The owners from the ``owner`` chunks, before ``moved`` is applied.  Empty without workers."""
-    folded_at: int = 0
-    """The revision of the newest ``owner`` key."""
 
     @cached_property
     def owners(self) -> Owners:

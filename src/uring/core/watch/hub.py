@@ -371,16 +371,19 @@ class Hub:
             subscription.is_queued = True
             self._blocked.append(subscription)
             return
-        self._is_reading = subscription.is_reading = True
+        self._is_reading = True
+        subscription.is_reading = True
         if not self.read(
             lambda view: Piece.of(read(view, first, PIECE_BYTES)),
             lambda result: self.guarded(lambda: self._was_read(subscription, result)),
         ):
             # The state is being replaced.  The next sweep will retry.
-            self._is_reading = subscription.is_reading = False
+            self._is_reading = False
+            subscription.is_reading = False
 
     def _was_read(self, subscription: Subscription, result: Piece | Failure | None) -> None:
-        self._is_reading = subscription.is_reading = False
+        self._is_reading = False
+        subscription.is_reading = False
         self._work_later()
         if subscription.mode is Mode.ENDED or not self._may_send():
             return

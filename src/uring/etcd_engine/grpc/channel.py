@@ -53,7 +53,8 @@ class Channel:
         self._login = address.login
         self._timeout = timeout
         self._wait_for_ready = wait_for_ready
-        self._current = self._moves = 0
+        self._current = 0
+        self._moves = 0
         self._connections: dict[str, list[Connection]] = {each: [] for each in self.endpoints}
         self._openings: dict[str, Task[None]] = {}
         self._token: str | None = None if self._login else ""

@@ -142,7 +142,8 @@ class Connection:
         self._streams_max = h2.NUMBER_MAX
         self._window = self._stream_window = _FIRST_WINDOW
         self._unacknowledged = 0
-        self._has_settings = self._is_ending = False
+        self._has_settings = False
+        self._is_ending = False
         self._problem: BaseException | str | None = None
         self._unread = b""
         self._unsent: list[bytes] = []
@@ -343,7 +344,8 @@ class Connection:
         self._unread = data[position:]
 
     def connection_lost(self, error: BaseException | None) -> None:
-        self.is_connected = self.is_usable = False
+        self.is_connected = False
+        self.is_usable = False
         self._problem = self._problem or error
         if self._timer is not None:
             self._timer.cancel()

@@ -59,7 +59,8 @@ class Sender:
         problems: EntryProblems,
     ) -> None:
         self._problems = problems
-        self.is_stopping = self.waits_for_cluster = False
+        self.is_stopping = False
+        self.waits_for_cluster = False
         self._scheduler = scheduler
         self._send_task = send
         self._schedules = schedules

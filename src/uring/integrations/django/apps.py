@@ -15,7 +15,8 @@ from uring.integrations.django.tracing import instrument_client
 
 class UringConfig(AppConfig):
     name = "uring.integrations.django"
-    label = verbose_name = "uring"
+    label = "uring"
+    verbose_name = "uring"
     default_auto_field = "django.db.models.BigAutoField"
 
     def ready(self) -> None:

@@ -22,7 +22,8 @@ class Worker:
         self._runtime = self._backend.context.runtime
         self._services: list[Service] = []
         self._changed = Condition(self._runtime)
-        self._is_running = self._is_stopping = False
+        self._is_running = False
+        self._is_stopping = False
 
     def run(self, health_host: str, health_port: int | None) -> None:
         health = self._backend.for_threads(self._jobs.core.health)

@@ -208,7 +208,7 @@ class RingChanges:
                 if node.slot not in (each.source, each.target)
             }
 
-    # -- hand-offs ---------------------------------------------------------------------------------
+    # -- handoffs ---------------------------------------------------------------------------------
 
     def _begin(self, command: BeginHandoff) -> None:
         ring = self._ring

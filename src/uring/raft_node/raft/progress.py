@@ -109,7 +109,8 @@ class Progress:
     def reset_state(self, state: ProgressState) -> None:
         """Enter ``state`` with no Appends in flight."""
         self.paused = False
-        self.probes = self.pending_snapshot = 0
+        self.probes = 0
+        self.pending_snapshot = 0
         self.state = state
         self.inflights.clear()
 

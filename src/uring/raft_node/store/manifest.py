@@ -59,7 +59,8 @@ def find_torn_record(path: Path) -> int | None:
 def _find_last_record(data: bytes) -> tuple[int, int]:
     """Return the start and end offsets of the last record whose fragment headers are complete."""
     last = (0, 0)
-    begin = at = 0
+    begin = 0
+    at = 0
     expected = (FULL, FIRST)
     while (fragment := _read_header(data, at)) and fragment[0] in expected:
         kind, start, at = fragment

@@ -427,7 +427,7 @@ class NoLeaderTests(WatchTestCase):
         self.assertEqual(self.stream.error.code, 14)
 
     def test_leader_needed(self) -> None:
-        """Clients can ask for an error, which they get after three election time-outs."""
+        """Clients can ask for an error, which they get after three election timeouts."""
         self.stream.needs_leader = True
         self.create()
         self.lose_leader()

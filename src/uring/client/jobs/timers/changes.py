@@ -305,7 +305,9 @@ class _Pending:
 
 def _take_batch(queue: deque[_Pending]) -> list[_Pending]:
     batch: list[_Pending] = []
-    comparisons = writes = characters = 0
+    comparisons = 0
+    writes = 0
+    characters = 0
     while queue and not (batch and (batch[0].is_contended or queue[0].is_contended)):
         pending = queue[0]
         pending.plan()

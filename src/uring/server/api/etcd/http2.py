@@ -53,9 +53,13 @@ class Http2Protocol(Protocol):
         self.site = site
         self.limits: Limits = site.limits
         self.is_paused = False
-        self.window = self.initial_window = 65_535
+        self.window = 65_535
+        self.initial_window = 65_535
         self.allowance = TURN_BYTES
-        self.unsent = self.incomplete = self.running = self.reads = 0
+        self.unsent = 0
+        self.incomplete = 0
+        self.running = 0
+        self.reads = 0
         self.table_update = b""
         self._make_stream = make_stream
         self._streams: dict[int, Stream] = {}

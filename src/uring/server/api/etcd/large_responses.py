@@ -61,7 +61,8 @@ async def encode_in_pieces(message: Message, clock: IReactorTime, as_json: bool)
         parts += 1
         size += added
         if parts >= TURN_PARTS or size >= TURN_BYTES:
-            parts = size = 0
+            parts = 0
+            size = 0
             await deferLater(clock, 0)
     return output.pieces()
 

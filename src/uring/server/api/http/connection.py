@@ -145,7 +145,8 @@ class UringChannel(ExtensibleChannel):
 
         If the rest can't be processed yet, buffer it in ``_unread`` and return ``b""``.
         """
-        position = self._needed = 0
+        position = 0
+        self._needed = 0
         self._serving = True
         while position < len(data):
             if self._asking or self.is_transport_full:
