@@ -26,9 +26,12 @@ from uring.raft_node.raft.types import Entry, EntryKind
 from uring.raft_node.store.transaction import StateTransaction
 
 SLICE_STEPS = 4096
-"""The work limit of a slice, in steps (about 20 ms).  The entry that reaches it is completed."""
+"""The work limit of one slice of entries, in steps.  This much work takes about 20 ms.
+
+A slice only ends between entries, so its last entry may exceed the limit.
+"""
 HEAVY_STEPS = 2048
-"""The steps into a slice after which the leader sends its delayed commit notices.
+"""Once a slice has taken this many steps, the leader sends the commit index to its followers.
 
 Otherwise the followers would start an expensive entry only after the leader has finished it, and
 their clients would wait twice as long.
@@ -40,7 +43,7 @@ class Outcomes(Struct):
 
     entries: Sequence[Entry]
     responses: Sequence[Any]
-    """Messages for the Raft core."""
+    """The messages to pass to the Raft core now that the entries are applied."""
     began: float
     """When the transaction started, in seconds on the node's clock."""
     applied: list[Applied] = []
@@ -139,9 +142,9 @@ class Applier:
         was_member = context.id in context.members
         context.members = kept
         if was_member and context.id not in kept and entry.index >= raft.commit:
-            # This node was removed.  The leader sends nothing to a removed member, so it would
-            # never learn of a leader change, and must forget the leader here.  The index check
-            # skips removals that later committed entries may undo.
+            # This node was removed.  The leader sends nothing to a removed member, so this node
+            # would never learn of a leader change, and must forget the leader here.  The index
+            # check skips this step if later committed entries may add the node again.
             raft.forget_leader()
         context.mesh.set_members(context.addresses())
         context.log.info(

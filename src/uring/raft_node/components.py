@@ -124,7 +124,8 @@ class Components:
         self.reads.tokens_changed()
 
     def _tokens_changed(self) -> None:
-        # Queue the renewals as commands first, so that they are rechecked against the new tokens.
+        # Turn the pending lease renewals into queued commands first, so that _load_tokens()
+        # rechecks them against the new tokens.
         self.renewals.propose_all()
         self._load_tokens()
 
@@ -149,13 +150,14 @@ class Components:
                 now = context.clock.seconds()
                 is_current = self.serving.is_current()
                 self.lease_times.applied(now, is_current, applied.leases, applied.events)
-        # Skip entries that are replayed at startup: their timer attempts happened in the past.
+        # Count timer attempts for the metrics, except in old entries that are replayed at startup.
         if self.serving.has_caught_up():
             for applied in outcomes.applied:
                 count_attempts(measures.timers, applied.events)
         if outcomes.conf_changes:
             self.admission.check_connections()
-            # Health reports tell a removed node of its removal, which it may never see in the log.
+            # A removed node may never receive the log entry that removes it.  Send the health
+            # reports early, because they also tell it about its removal.
             self.health.send_soon()
         if auth_changed:
             self._tokens_changed()

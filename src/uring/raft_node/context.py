@@ -35,13 +35,13 @@ class Context:
     reader: Thread
     """A thread for range reads, and for reading the change history."""
     scanner: Thread = field(default=Factory(attrgetter("reader"), takes_self=True))
-    """A thread for very large queries, which would otherwise hold up the ``reader`` thread."""
+    """A thread for very large queries, so that they do not block the ``reader`` thread."""
     mesh: Peers
     """The connections to the other members."""
     fail_stop: Callable[[str], None]
     chance: Callable[[], float] = random.random
     facts: Callable[[], dict[str, float]] = dict
-    """Returns a dict with ``uptime``, ``disk_free``, ``disk_total`` and ``wall_time``."""
+    """A function that returns ``uptime``, ``disk_free``, ``disk_total`` and ``wall_time``."""
     measures: Measures = field(factory=Measures)
     access: Access = field(factory=Access)
     state_machine: StateMachine = field(factory=StateMachine)
@@ -50,7 +50,7 @@ class Context:
     schedule_turn: Callable[[], None] = field(default=lambda: None, init=False)
     """Schedules a run of the Raft loop (``raft_loop.py``) for the end of this reactor iteration."""
     update_role: Callable[[], None] = field(default=lambda: None, init=False)
-    """Notifies the components if this node's role or the leader has changed."""
+    """A function that notifies the components if this node's role or the leader has changed."""
     members: dict[int, MemberRecord] = field(factory=dict, init=False)
     """The members in the most recently applied configuration, by node ID."""
     hellos: dict[int, Hello] = field(factory=dict, init=False)

@@ -53,9 +53,9 @@ STOPPING = "the node is stopping; ask another node"
 
 
 def _as_query(command: Command) -> Txn | None:
-    """Return the transaction in ``command`` if it is read-only, and otherwise None.
+    """Return the transaction in ``command`` if the transaction is read-only, and otherwise None.
 
-    A read-only transaction is safe to run twice, so its idempotency key can be ignored.
+    Any idempotency key is dropped, because a read-only transaction is safe to run twice.
     """
     txn = command.command if type(command) is Stamped or type(command) is Once else command
     return txn if type(txn) is Txn and only_reads(txn) else None
@@ -79,7 +79,7 @@ class NodeEngine:
         self.measures = self.context.measures
 
     def require(self, permission: Permission) -> None:
-        """Allow everything: direct callers inside the node need no token.  See Engine."""
+        """Allow every operation, because callers inside the node's process need no access token."""
 
     def submit(
         self,
@@ -91,8 +91,9 @@ class NodeEngine:
         if self.node.cluster_version.current < idempotency.STAMPS_VERSION:
             has_stamp = any(getattr(each, "stamp", 0) for each in commands)
             if has_stamp and (problem := self.node.serving.refusal()):
-                # Refuse instead of dropping the stamps.  This node may be out of date, and the
-                # cluster version may already support them.
+                # The cluster version known here is too low for idempotency stamps, but this node
+                # may be out of date.  Refuse the commands, because dropping their stamps would be
+                # wrong if the cluster has been upgraded.
                 done([problem] * len(commands))
                 return
             commands = list(map(without_stamp, commands))
@@ -123,7 +124,7 @@ class NodeEngine:
             self.context.schedule_turn()
 
     def _skip_reserved_lease_ids(self, commands: Sequence[Command], client: object) -> None:
-        """Move the lease ID counter past the reserved IDs before a Grant first draws from it."""
+        """Raise the lease ID counter above the reserved IDs before a Grant takes an ID from it."""
         takes_id = any(type(each) is Grant and not each.id for each in map(unwrapped, commands))
         if takes_id and leases.last_id(self.context.directory.state) < leases.RESERVED_IDS:
             skip = RaiseCounters(0, leases.RESERVED_IDS)
@@ -190,7 +191,9 @@ class NodeEngine:
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """See Engine.  If the local state may be too old, stale reads are made linearizable."""
+        """Run ``queries``.  A ``stale`` read is made linearizable if this node may be out
+        of date.
+        """
         context = self.context
         if not context.runner.is_running:
             done([self._stopped()] * len(queries))
@@ -236,7 +239,7 @@ class NodeEngine:
 
     def _own_state(self) -> Readable:
         self._check_running()
-        # The store has failed, and the next tick will stop the node.
+        # If the store has failed, do not read from it.  The next tick will stop the node.
         if self.context.directory.failed:
             raise self._stopped()
         if self.context.installing:
@@ -296,10 +299,10 @@ class NodeEngine:
     def _change_members(
         self, action: Action, node_id: int, address: str, call: Call | None
     ) -> Deferred[None]:
-        """Catch up with the leader, so that all earlier changes are known, then request this one.
+        """Request a membership change, after catching up so that all earlier changes are known.
 
-        The returned Deferred may be cancelled, for example when the client disconnects.  That does
-        not cancel the membership change.
+        The returned Deferred may be cancelled, for example when the client disconnects.  Cancelling
+        it does not cancel the membership change.
         """
         request = partial(self.node.membership.request, action, node_id, address, call)
         changed: Deferred[None] = Deferred()

@@ -23,7 +23,10 @@ DISK_REMEDY = (
 
 
 class ProgramTooOld(ValueError):
-    """The cluster version is higher than this release supports.  No traceback is logged."""
+    """The cluster version is higher than this release supports.
+
+    The node stops with this error's message, and logs no traceback.
+    """
 
     stops_node = True
 
@@ -37,7 +40,10 @@ class Runner:
     on_diverged: Callable[[str], None] = field(
         default=Factory(attrgetter("fail_stop"), takes_self=True), init=False
     )
-    """Called instead of ``fail_stop`` if the log has diverged.  The argument is the evidence."""
+    """Called instead of ``fail_stop`` if this node's Raft log contradicts the cluster's log.
+
+    The argument describes the contradiction.
+    """
 
     def guard(self, work: Callable[..., None], *arguments: Any) -> None:
         """Call ``work``, and stop the node if it raises an exception."""

@@ -54,11 +54,13 @@ class Leadership:
     def on_refused(self, peer: int) -> None:
         """Start an early election if the leader's address refuses connections.
 
-        A refused connection means that the process has exited, so there is no need to wait for the
-        election timeout.  A short random delay keeps the nodes from campaigning simultaneously.  If
-        the leader is alive and only this node cannot connect, the others reject the pre-vote
-        (thesis 9.6).  This method runs after every refused connection attempt, which retries a
-        failed campaign.
+        A refused connection means that the leader's process has exited, so there is no need to wait
+        for the election timeout.  A short random delay keeps the nodes from campaigning
+        simultaneously.  If the leader is alive and only this node cannot connect, the other nodes
+        reject the pre-vote (thesis 9.6).
+
+        This method runs after every refused connection attempt, so a failed campaign is retried
+        after the next attempt.
         """
         context = self.context
         if not context.runner.is_running or not context.settings.lost_leader:
@@ -80,7 +82,7 @@ class Leadership:
         raft = self.context.raft
         if raft.role is Role.FOLLOWER and raft.term > self._lost_term:
             # The term has risen, so another node has won a pre-vote and may be about to win the
-            # election.  Campaigning now would depose it, so wait for the election timeout instead.
+            # election.  Campaigning now would depose that node, so wait for the election timeout.
             return
         if not raft.leader_id and self._lost_leader and "disk" not in self.context.faults:
             raft.campaign()

@@ -37,7 +37,7 @@ class Node(Components):
         warnings: Callable[[float], dict[str, Any]] = lambda last: {"since": last, "warnings": []},
         probe: DiskProbe | None = None,
     ) -> None:
-        """``warnings`` and ``probe`` back ``Engine.warnings`` and ``Engine.probe_disk``."""
+        """The engine calls ``warnings`` for recent warnings, and ``probe`` to test the disk."""
         super().__init__(context)
         self._last_tick = 0.0
         self._is_replaying = False
@@ -57,7 +57,9 @@ class Node(Components):
     # -- start and stop --------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start ticking and connect to the peers.  A cluster's only voter campaigns immediately."""
+        """Start ticking and connect to the peers.  Campaign immediately if this is the
+        only voter.
+        """
         self.context.runner.guard(self._start)
 
     def _start(self) -> None:
@@ -79,12 +81,15 @@ class Node(Components):
         raft = self.raft
         if raft.conf_state.voters == (self.context.id,) and not raft.is_leader:
             raft.campaign()
-        # The core refuses to campaign until it has applied all committed membership changes.  While
-        # the log is still being replayed, every tick tries again.
+        # The Raft core refuses to campaign until it has applied all committed membership changes.
+        # If the log is still being replayed, set a flag so that the next tick tries again.
         self._is_replaying = raft.role is Role.FOLLOWER and raft.applied < raft.commit
 
     def founded(self, raft: RawNode) -> None:
-        """Take the lead of a newly founded cluster.  ``raft`` has loaded the first log entry."""
+        """Become the leader of the cluster that this node has just founded.
+
+        ``raft`` is a new Raft core that has loaded the cluster's first log entry.
+        """
         self.context.raft = raft
         self.peers.joined_cluster()
         self.context.runner.guard(self._campaign_alone)
@@ -108,10 +113,10 @@ class Node(Components):
         self.hub.stop()
 
     def withdraw(self, evidence: str) -> None:
-        """Stop serving because the log has diverged.  The caller closes the peer connections.
+        """Stop serving, because this node's Raft log contradicts the cluster's log.
 
-        The process keeps running, so that ``uring doctor`` can query it, and so that a service
-        manager does not restart it.
+        The caller closes the peer connections.  The process keeps running, so that ``uring doctor``
+        can query it, and so that a service manager does not restart it.
         """
         context = self.context
         reason = context.faults["diverged"] = (
@@ -167,8 +172,8 @@ class Node(Components):
         context = self.context
         settings = self.context.settings
         measures = self.context.measures
-        # Range reads and backups can also write to the store.  If such a write fails, only their
-        # client sees the error, so check for a failed store here and stop the node.
+        # Stop the node if the store has failed.  Range reads and backups also write to the store,
+        # but they report a failed write only to their client, so it must be detected here.
         context.directory.state.health.check()
         now = context.clock.seconds()
         gap = now - self._last_tick

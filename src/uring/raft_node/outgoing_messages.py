@@ -1,17 +1,20 @@
 """Sends Raft messages to other nodes.  Under load, two kinds of Append are briefly delayed.
 
-- A commit notice is an Append without entries that only carries a new commit index.  Under load,
-  the next Append with entries follows soon and carries the same index, so dropping the notice saves
-  half of all messages.  A follower may learn of a commit late (Raft paper, 5.3), but its notice is
-  not delayed while it is waiting for a batch that it forwarded.
-- A commit needs only the fastest majority.  Entries for the other followers are combined into one
-  Append, which costs them a single disk sync.  If a fast follower slows down, another one takes its
-  place in the majority, and that follower's Appends are then sent immediately.
+The first kind is the commit notice, an Append that has no entries and only carries a new commit
+index.  Under load, an Append with entries soon follows and carries the same index.  The notice is
+then dropped, which saves half of all messages.  Raft allows a follower to learn of a commit late
+(Raft paper, 5.3).  A notice is not delayed if the follower is waiting for commands that it
+forwarded.
+
+The second kind is an Append to a slow follower.  A commit needs only the fastest majority, so the
+entries for each other follower are combined into one Append, which takes a single disk sync.  If a
+fast follower slows down, another follower takes its place in the majority, and is no longer subject
+to the delay.
 
 Raft tolerates late and lost messages, so it is safe to delay an Append or to drop a notice.  Two
-Appends are merged only if the second continues the first.  An entry is never sent with a lower
-commit index than the core gave it: a follower that receives a membership change must know that the
-previous change is committed, or it could be elected by an outdated majority.
+Appends are merged only if the second continues the first.  Merging never lowers the commit index
+that is sent with an entry.  This matters for membership changes: a follower that receives a change
+must know that the previous change is committed, or it could be elected by an outdated majority.
 """
 
 from __future__ import annotations
@@ -27,16 +30,17 @@ from uring.raft_node.raft.messages import Append, Message
 from uring.raft_node.raft.storage import data_size
 
 NOTICE_SECONDS = 0.005
-"""How long a commit notice is delayed on a busy leader, in seconds.
+"""How long a busy leader delays an Append that only carries a new commit index, in seconds.
 
-The leader is busy if it sent its latest entries within this time of the previous Append.
+The leader counts as busy if its latest Append with entries came less than this long after the
+preceding Append.
 """
 BATCH_SECONDS = 0.05
 """The longest delay of an Append to a follower outside the fastest majority, in seconds."""
 BATCH_BYTES = 64 << 10
-"""The total size of entries, in bytes, from which an Append is never delayed."""
+"""An Append is never delayed if its entries total at least this many bytes."""
 _EARLY_SECONDS = NOTICE_SECONDS / 100
-"""A delayed Append that is due within this many seconds is sent early, to save a timer."""
+"""When the timer fires, it also sends the delayed Appends that are due within this many seconds."""
 
 
 class _Held(Struct, frozen=True, gc=False):
@@ -48,7 +52,7 @@ class _Held(Struct, frozen=True, gc=False):
 @define(eq=False)
 class _Follower:
     has_clients: bool = False
-    """Whether the follower has watches or forwards commands, and so needs entries promptly."""
+    """Whether the follower's clients watch or write.  If so, its entries are not delayed."""
     has_forwarded: bool = False
     """Whether the follower has forwarded commands since its last health report."""
     awaited: int = 0
@@ -154,8 +158,8 @@ class OutgoingMessages:
         return NOTICE_SECONDS if self._is_busy else 0.0
 
     def _wake_at(self, due: float) -> None:
-        # Keep a timer that fires earlier than needed.  Most delayed Appends are sent together with
-        # the next Append before they are due, so rescheduling would be wasted work.
+        # If a timer is already set for an earlier time, keep it.  Most delayed Appends are sent
+        # together with the next Append before they are due, so rescheduling would be wasted work.
         if self._call is not None:
             if self._call_at <= due:
                 return

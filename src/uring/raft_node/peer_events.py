@@ -64,8 +64,8 @@ class PeerEvents:
     def _receive(self, from_: int, messages: Sequence[Any]) -> None:
         directory = self.context.directory
         for message in messages:
-            # A node without a cluster joins the sender's cluster when it receives a message.
-            # Health reports are the exception, because members send them to non-members too.
+            # A node that has no cluster yet joins the cluster of the first message's sender.  A
+            # health report does not make it join, because members send reports to non-members too.
             is_allowed = directory.identity.cluster_id or type(message) is Report
             if not is_allowed and not self._join_cluster(from_):
                 return
@@ -75,7 +75,7 @@ class PeerEvents:
                 self.loop.schedule()
             elif from_ not in self.node.admission.unproven or not isinstance(message, RESPONSES):
                 self.context.raft.step(message)
-        # Most acknowledgements create no work, so the loop need not run for them.
+        # Run the Raft loop only if there is work.  Most acknowledgements create none.
         if self.context.raft.has_ready():
             self.loop.run_soon()
 
@@ -88,14 +88,14 @@ class PeerEvents:
         self.node.health.on_report(message)
 
     def _join_cluster(self, peer: int) -> bool:
-        """Permanently join the cluster that ``peer`` belongs to.  Return False if none is known.
+        """Permanently join ``peer``'s cluster.  Return False if that cluster's ID is not known yet.
 
         A new node joins the cluster of the first peer that treats it as a member.
         """
         cluster = self.node.admission.clusters.get(peer, b"")
         if not cluster:
-            # The peer's hello named no cluster, so it has joined one since it connected.  Reconnect
-            # to learn the cluster ID.
+            # The peer had no cluster yet when it connected, so its handshake contained no cluster
+            # ID.  Reconnect to get a new handshake.
             self.context.mesh.renew(peer)
             return False
         self.context.directory.set_cluster_id(cluster)
@@ -103,7 +103,9 @@ class PeerEvents:
         return True
 
     def joined_cluster(self, but: int = 0) -> None:
-        """Reconnect to all nodes except ``but``, to send them the new cluster ID in a hello."""
+        """Reconnect to all nodes except ``but``, so that the handshake tells them the
+        cluster ID.
+        """
         context = self.context
         cluster = context.directory.identity.cluster_id.hex()
         context.log.info("this node belongs to cluster {cluster}", cluster=cluster)

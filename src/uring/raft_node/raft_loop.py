@@ -1,8 +1,9 @@
 """The loop that drives the Raft core: send, write, apply and reply, always in this order.
 
-One run of the loop is called a turn.  The core first receives all messages and commands of a
-reactor iteration, so that the turn can batch the resulting work: one write for the disk thread, one
-frame for each peer, one transaction for the state machine, and then the replies to clients.
+One run of the loop is called a turn.  A turn normally starts after the Raft core has received all
+messages and commands of a reactor iteration, so it can batch the resulting work.  It makes one disk
+write, sends one frame to each peer, applies entries in one transaction, and then replies to
+clients.
 """
 
 from __future__ import annotations
@@ -27,10 +28,11 @@ LOG_FAILED = "the log could not be written"
 TURN_SECONDS = 0.02
 """How long one run of the loop may take before it yields to the reactor, in seconds."""
 WAIT_SECONDS = 0.002
-"""The longest time for which an idle node blocks the reactor to wait for a disk write.
+"""The longest time for which an idle node blocks the reactor on a disk write, in seconds.
 
-Blocking releases the GIL, so the disk thread starts immediately, and it saves a reactor iteration.
-The node does not block if the previous write took longer than this.
+Blocking lowers latency: it releases the GIL, so the disk thread starts immediately, and the result
+arrives one reactor iteration earlier.  The node does not block if the previous write took longer
+than this limit.
 """
 _ENTRIES = attrgetter("entries")
 
@@ -42,10 +44,11 @@ class RaftLoop:
     _call: IDelayedCall | None = field(default=None, init=False)
     _appends: list[StorageAppend] = field(factory=list, init=False)
     _unwritten_commit: HardState | None = field(default=None, init=False)
-    """A hard state that only advances the commit index, to be written with the next entries."""
+    """A hard state whose write is deferred until the next entries, as only its commit
+    index is new."""
     _is_writing: bool = field(default=False, init=False)
     _notices: list[Message] = field(factory=list, init=False)
-    """Commit notices for the followers, held back until the waiting client has its reply."""
+    """Messages that tell followers of a commit.  They are sent after the reply to the client."""
 
     # -- turns -----------------------------------------------------------------------------------
 
@@ -72,13 +75,14 @@ class RaftLoop:
         began = context.clock.seconds()
         while more and runner.is_running:
             # While the leader's disk is writing, let new commands accumulate, and propose them
-            # together later.  Every batch costs a round trip to each follower.
+            # together later.  Fewer batches are cheaper, as each needs a round trip to every
+            # follower.
             if not (self._is_writing and context.raft.is_leader):
                 self.node.proposer.propose_new()
             self.node.renewals.send_if_due()
             self._request_read_index()
             self._take_ready()
-            # Write before applying, because other nodes are waiting for the write.
+            # Write the log before applying entries, because other nodes are waiting for the write.
             more = self._write()
             if self.node.applier.waiting and runner.is_running:
                 more = self._apply() or more
@@ -102,8 +106,8 @@ class RaftLoop:
     def run_soon(self) -> None:
         """Run the loop immediately if the node is nearly idle, and otherwise schedule it.
 
-        A busy node will probably receive more requests in this reactor iteration, and can batch
-        them.
+        A busy node waits, because it will probably receive more requests in this reactor iteration
+        and can process them as one batch.
         """
         if self._call is None and self._is_nearly_idle():
             self.run()
@@ -145,8 +149,8 @@ class RaftLoop:
     def _replies_first(self, ready: Ready) -> bool:
         """Return whether to reply to the client before telling the followers about a commit.
 
-        This is the case on a leader if ``ready`` only commits a single entry, and a single client
-        call is waiting.
+        A leader does so if ``ready`` commits a single entry and appends none, and only one client
+        request is waiting.
         """
         return (
             ready.apply is not None
@@ -196,10 +200,11 @@ class RaftLoop:
         self.node.outgoing.send(others)
 
     def _deliver(self, responses: Iterable[Any], done: Callable[[], None] = lambda: None) -> None:
-        """Deliver the responses that were waiting for a disk write.
+        """Deliver the Raft responses that were waiting for a disk write.
 
-        Responses to other nodes are sent first, to keep their latency low.  Then ``done`` makes the
-        written entries readable, and finally the Raft core receives this node's own responses.
+        Responses to other nodes are sent first, to keep their latency low.  Then ``done`` is
+        called, which makes the written entries readable.  Finally, the responses addressed to this
+        node are passed to its Raft core.
         """
         outgoing: list[Message] = []
         local = []
@@ -219,9 +224,10 @@ class RaftLoop:
     # -- the log ---------------------------------------------------------------------------------
 
     def _write(self) -> bool:
-        """Hand all appended entries to the disk thread, as one synced batch.
+        """Hand all appended entries to the disk thread, to be written and synced as one batch.
 
-        Return whether any responses were delivered before this method returned.
+        Return True if the Raft responses that depend on the write have already been delivered, so
+        that the loop may have more work.
         """
         if self._is_writing or not (
             self._appends or not self._is_only_commit(self._unwritten_commit)
@@ -302,7 +308,10 @@ class RaftLoop:
     def _wait_for_flush(
         self, hard_state: HardState | None, entries: list[Entry], responses: list[Any]
     ) -> None:
-        """Flush the database to free journal space, then retry the write.  New commands wait."""
+        """Flush the database to free journal space, then retry the log write.
+
+        Other log writes wait until the flush has finished.
+        """
         append = StorageAppend(
             hard_state=hard_state,
             entries=tuple(entries),
@@ -322,11 +331,12 @@ class RaftLoop:
     def _is_only_commit(self, hard_state: HardState | None) -> bool:
         """Return whether ``hard_state`` changes at most the commit index, so its write can wait.
 
-        Losing a commit index in a crash is normally safe: the node learns it again from the leader,
-        or by becoming the leader, and only has an older state until then.  A commit index that
-        covers a membership change must be written, however.  A removed member's disk may be wiped,
-        and a restarted node that has forgotten the removal would wait for that member's vote
-        forever.
+        Losing a commit index in a crash is normally safe, because the node learns it again from the
+        leader, or by becoming the leader.  Until then, its state is merely older.
+
+        The exception is a commit index that covers a membership change, for which this returns
+        False.  A removed member's disk may be wiped, and a restarted node that has forgotten the
+        removal would wait for that member's vote forever.
         """
         saved = self.context.directory.log.hard_state
         if hard_state is None:
@@ -341,7 +351,7 @@ class RaftLoop:
         context = self.context
         meta = append.snapshot.meta
         job = self.node.transfers.install(meta)
-        # The deferred commit index refers to the log that is being replaced.
+        # Discard the unwritten commit index, because it refers to the log that is being replaced.
         self._unwritten_commit = None
         self._is_writing = True
         context.installing = True
@@ -355,7 +365,8 @@ class RaftLoop:
                 batch.done()
                 self._is_writing = False
                 context.installing = False
-                # The core dropped any read index replies from members that it did not know yet.
+                # Request the read index again.  Before the snapshot, the Raft core may not have
+                # known the leader as a member, in which case it dropped the leader's reply.
                 self.node.reads.ask_again()
                 self.node.transfers.installed()
                 self.node.on_installed()

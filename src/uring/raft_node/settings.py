@@ -31,22 +31,22 @@ class NodeSettings:
     waiting_commands: int = 100_000
     waiting_bytes: int = 64 << 20
     log_entries_max: int = 100_000
-    """The number of applied entries that triggers a database flush.
+    """The database is flushed to disk after this many entries have been applied.
 
-    After a restart, the node must replay all entries since the last flush.
+    This limits the startup time, because a restarted node replays all entries since the last flush.
     """
     log_bytes_max: int = 1 << 50
-    """The used journal bytes that trigger a flush.  A half full journal always triggers one."""
+    """The database is flushed when the journal holds this many bytes, or when it is half full."""
     trailing_entries: int = 10_000
     """The maximum number of applied entries that the log keeps for lagging followers."""
     history_entries: int | None = None
-    """The maximum number of revisions that the history keeps for watches and reads."""
+    """The maximum number of revisions that the change history keeps for watches and reads."""
     history_bytes: int | None = None
     """The maximum size of the change history, in bytes."""
     history_seconds: float = 600.0
-    """How long the history keeps a change, within its limits (see history_compaction.py)."""
+    """How long the change history keeps a change, unless a size limit is reached first."""
     client_compacts: bool = False
-    """Whether clients compact the history.  If so, changes never expire by age."""
+    """If True, clients compact the change history, and ``history_seconds`` does not apply."""
     host: str = ""
     """The name of the machine or container."""
     data_dir: str = ""
@@ -54,6 +54,6 @@ class NodeSettings:
     command: str = ""
     """The shell command that restarts this node, or an empty string if it is unknown."""
     disk_reserve: int = 0
-    """The free disk space, in bytes, below which new data is rejected.  0 disables the check."""
+    """New data is rejected when fewer bytes than this are free on disk.  0 disables the check."""
     quota: int = 0
-    """The keys' size on disk, in bytes, above which new data is rejected.  0 means no limit."""
+    """New data is rejected when the keys take more bytes than this on disk.  0 means no limit."""

@@ -37,18 +37,25 @@ PART_BYTES_MIN = 4096
 FAST_SECONDS, FAST_FACTOR = 0.05, 8
 """If a follower acknowledges within FAST_SECONDS, its chunks are FAST_FACTOR times as large.
 
-Large chunks help under load, when each one waits for several reactor iterations.  On a slow link,
-they would delay the heartbeats.
+Large chunks speed up the transfer under load, when every chunk waits for several reactor
+iterations.  They are not used on a slow link, where they would delay the heartbeats.
 """
 PATIENCE_SECONDS = 30.0
-"""The seconds without progress after which a transfer is cancelled.  The core starts another."""
+"""A transfer is cancelled after this many seconds without progress.  Raft then starts a new one."""
 RETRY_SECONDS_MAX = PATIENCE_SECONDS / 4
 HOLD_SECONDS = 30.0
-"""How long the leader keeps the log entries after a snapshot, for its receiver to catch up."""
+"""How long the leader keeps later log entries after sending a snapshot, in seconds.
+
+The follower needs those entries to catch up.
+"""
 
 
 class Part(NamedTuple):
-    """The payload of one message: a chunk or part of one.  The last has the snapshot's summary."""
+    """The payload of one snapshot message: a whole chunk, or a piece of an oversized chunk.
+
+    ``more`` is True if the chunk continues in the next message.  ``summary`` is set only in the
+    snapshot's final message.
+    """
 
     data: bytes
     more: bool
@@ -64,7 +71,7 @@ class Outgoing:
     limits_history: bool = False
     """Whether the snapshot includes only the newest part of the change history."""
     position: bytes = b""
-    """The position in the snapshot of the most recently sent chunk."""
+    """The position at which the most recently sent chunk starts in the snapshot."""
     offset: int = 0
     """The byte offset of the most recently sent part within its chunk."""
     accepts_parts: bool = False
@@ -78,11 +85,14 @@ class Outgoing:
     retries: int = 0
     """The number of times that the current part has been resent."""
     limit: int = field(factory=lambda: PART_BYTES)
-    """The maximum bytes per message, adapted to the speed of the link."""
+    """The maximum number of bytes per message.  It adapts to the speed of the link."""
     _chunk: tuple[tuple[bytes, int], bytes, bytes | None] | None = field(default=None, init=False)
     """A cache of the last chunk read: ``((position, limit), data, next position)``."""
     _expected: bytes | None = field(default=None, init=False)
-    """The next chunk's position.  None at the end, or while the current chunk has more parts."""
+    """The position of the chunk to prefetch.
+
+    None at the end of the snapshot, and while parts of the current chunk remain to be sent.
+    """
 
     def slow_down(self) -> None:
         self.limit = min(self.limit, max(PART_BYTES_MIN, self.sent_bytes // 2))
@@ -90,9 +100,11 @@ class Outgoing:
     def adapt(self, election: float) -> None:
         """Adjust the message size to the round-trip time of the last acknowledged message.
 
-        Heartbeats queue behind a snapshot message, so it must arrive within the election timeout.
+        Heartbeats queue behind snapshot messages, so each message must be small enough to arrive
+        within the election timeout.
         """
-        # After a retry, the round-trip time is unknown: either copy may have been acknowledged.
+        # After a retry, the round-trip time is unknown, because the acknowledgement may be for the
+        # original message or for the retry.
         seconds = math.nan if self.retries else self.acknowledged - self.sent
         self.is_fast = 0 <= seconds < FAST_SECONDS
         self.retries = 0
@@ -120,9 +132,9 @@ class Outgoing:
 
     def _load(self, position: bytes, limit: int) -> tuple[bytes, bytes | None]:
         if self._chunk is None or self._chunk[0] != (position, limit):
-            # Keep the chunk within the message size, so that only a single oversized record is ever
-            # split into parts.  Otherwise a chunk that is reread with a smaller size could end
-            # before the offset that the follower has already reached.
+            # Limit the chunk to the message size, so that a chunk is split into parts only if it
+            # consists of one oversized record.  A split chunk of several records would be unsafe:
+            # if it were reread with a smaller size, it could end before the follower's offset.
             size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), limit)
             self._chunk = (position, limit), *self.reader.read(position, size)
         return self._chunk[1:]
@@ -147,9 +159,10 @@ class SnapshotTransfers:
     context: Context
     _outgoing: dict[int, Outgoing] = field(factory=dict, init=False)
     _held: dict[int, tuple[int, float]] = field(factory=dict, init=False)
-    """For each follower that has just received a snapshot: (snapshot index, deadline).
+    """The (snapshot index, deadline) of each follower that has just received a snapshot.
 
-    The log entries after that index are kept until the deadline.
+    The log entries after the snapshot index are kept until the deadline, so that the follower can
+    catch up.
     """
     _incoming: Incoming | None = field(default=None, init=False)
     _complete: Incoming | None = field(default=None, init=False)
@@ -163,8 +176,8 @@ class SnapshotTransfers:
         state = self.context.directory.state
         reader = state.snapshot_reader(compacted_keys(state))
         if reader.meta != message.snapshot.meta:
-            # The state has changed since the core requested the snapshot.  Report a failure, which
-            # makes the core retry immediately.
+            # The state has changed since the Raft core requested the snapshot.  Report a failure,
+            # so that the Raft core immediately requests a new snapshot.
             reader.close()
             self.context.raft.report_snapshot(message.to, False)
             return
@@ -210,7 +223,7 @@ class SnapshotTransfers:
                 size=len(part.data),
                 to=message.to,
             )
-            # Disable retries of this part.  The core starts a new transfer when this one times out.
+            # Never resend this part.  The transfer will time out, and Raft will start a new one.
             outgoing.sent = math.inf
             return
         outgoing.sent = self.context.clock.seconds()
@@ -238,8 +251,8 @@ class SnapshotTransfers:
             return
         is_sent = (ack.position, ack.offset) == (outgoing.position, outgoing.offset)
         if ack.status == "next" and is_sent:
-            # The follower requests what was already sent, so it has acknowledged a duplicate.
-            # Resending would make each duplicate cause another one.
+            # The follower is asking for the data that was just sent, so this acknowledgement is a
+            # duplicate.  Ignore it, or every later chunk would also be sent twice.
             return
         outgoing.acknowledged = self.context.clock.seconds()
         if ack.status == "refused":
@@ -249,9 +262,10 @@ class SnapshotTransfers:
         elif ack.status == "done":
             self._drop(ack.from_)
             self._held[ack.from_] = (ack.index, self.context.clock.seconds() + HOLD_SECONDS)
-            # Tell the core explicitly that the transfer has finished.  If the log was compacted
-            # past the snapshot in the meantime, the follower's Raft response is not enough: only
-            # this report makes the core probe the follower and send another snapshot.
+            # Tell the Raft core explicitly that the transfer has finished.  If the log was
+            # compacted past the snapshot in the meantime, the follower needs another snapshot.  The
+            # Raft core finds that out only after this report, not from the follower's Raft
+            # response.
             self.context.raft.report_snapshot(ack.from_, True)
             self.context.schedule_turn()
         else:
@@ -297,7 +311,7 @@ class SnapshotTransfers:
             self._abandon()
 
     def held_from(self, now: float) -> int:
-        """Return the index after which the log must be kept for followers that get a snapshot."""
+        """Return the index after which log entries must be kept for the receivers of snapshots."""
         self._held = {to: held for to, held in self._held.items() if held[1] > now}
         under_way = [each.message.snapshot.meta.index for each in self._outgoing.values()]
         return min([*under_way, *(index for index, _ in self._held.values())], default=1 << 63)
@@ -311,7 +325,8 @@ class SnapshotTransfers:
         incoming = self._incoming
         if incoming is None or incoming.message.snapshot.meta.index != chunk.index:
             if chunk.position:
-                # This node has lost the transfer in a restart, so ask for the first chunk again.
+                # This chunk belongs to an unknown transfer, for example because this node has
+                # restarted.  Ask the leader to start again from the first chunk.
                 self._ack(chunk, b"")
                 return
             if incoming is not None and incoming.writing:
@@ -321,8 +336,8 @@ class SnapshotTransfers:
             if message is None:
                 return
             if message.snapshot.meta.index <= self.context.raft.commit:
-                # The snapshot is not needed.  The core's response tells the leader how much of the
-                # log this node already has.
+                # This node already has everything in the snapshot.  Pass the message to the Raft
+                # core anyway, because its response tells the leader how far the log reaches.
                 self.context.raft.step(message)
                 self._ack(chunk, b"", status="done")
                 return
@@ -333,7 +348,8 @@ class SnapshotTransfers:
             return
         if self._is_disk_full():
             self._abandon()
-            # Do not refuse the first chunk explicitly: the leader would resend it immediately.
+            # Drop the first chunk silently.  After a refusal, the leader would immediately start a
+            # new transfer and send that chunk again.
             if chunk.position:
                 reason = "the disk has less than half of its reserve left"
                 self._ack(chunk, b"", status="refused", detail=reason)
@@ -357,8 +373,8 @@ class SnapshotTransfers:
     def _is_disk_full(self) -> bool:
         """Return whether less than half of the disk reserve is free.
 
-        A snapshot may use half of the reserve, because installing it may free more space than it
-        takes.
+        Unlike client writes, a snapshot may use half of the reserve, because installing the
+        snapshot may free more space than it takes.
         """
         reserve = self.context.settings.disk_reserve
         return bool(reserve) and self.context.facts()["disk_free"] < reserve / 2
@@ -392,7 +408,8 @@ class SnapshotTransfers:
                 return
             self._incoming = None
             self._complete = incoming
-            # Prefer the last chunk's header, as the sender's term may have risen since the first.
+            # Prefer the InstallSnapshot message in the last chunk's header, because the sender's
+            # term may have risen during the transfer.
             self.context.runner.guard(self.context.raft.step, _header(chunk) or incoming.message)
             if not self.context.raft.installing_snapshot:
                 # The node has caught up from the log in the meantime, so discard the snapshot.

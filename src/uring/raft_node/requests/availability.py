@@ -1,13 +1,14 @@
 """Decides whether this node may serve clients: it must be a member, and be up to date.
 
-A node requests a read index from the leader several times per election timeout.  If it has not
-reached one for a whole election timeout, for example because its process was suspended, its state
-may be stale.  It then serves nothing from its own state until it has caught up, since that state
-could still accept a revoked token.
+To check that it is up to date, a node requests a read index from the leader several times per
+election timeout, and applies the log up to that index.  If this has not succeeded for a whole
+election timeout, for example because the process was suspended, the node's state may be stale.  The
+node then serves nothing from its state until it has caught up, because a stale state could still
+accept a revoked token.
 
 If no leader confirms a read index for an election timeout, the other members may have elected a new
 leader without this node.  The node then fails the requests that clients can safely retry elsewhere,
-and refuses new ones.
+and refuses new requests.
 
 A removed node may be disconnected before it applies its own removal, so the members notify it.
 """
@@ -36,7 +37,10 @@ from uring.raft_node.requests.command_batches import Proposals
 from uring.raft_node.requests.linearizable_reads import LinearizableReads
 
 ASKS_PER_ELECTION = 4
-"""The minimum number of read index requests per election timeout.  Client reads count too."""
+"""The minimum number of times per election timeout that a node requests a read index.
+
+Requests that are made for client reads count toward this number.
+"""
 CUT_OFF = "this node cannot reach a leader that has a majority of the members"
 
 
@@ -52,11 +56,17 @@ class ServingStatus:
     _is_asking: bool = field(default=False, init=False)
     _confirmations: int = field(default=0, init=False)
     _unconfirmed_ticks: int = field(default=0, init=False)
-    """Consecutive ticks spent waiting for a leader.  A process suspension counts as one tick."""
+    """The number of consecutive ticks spent waiting for a leader to confirm a read index.
+
+    Ticks are counted instead of seconds, so the time that this process is suspended does not count.
+    """
     _given_up_at: int | None = field(default=None, init=False)
-    """The value of ``reads.confirmations`` when this node last gave up waiting for the leader."""
+    """The value of ``reads.confirmations`` when this node last gave up waiting for the leader.
+
+    The leader counts as unreachable until that counter changes.
+    """
     _was_removed: bool = field(default=False, init=False)
-    """Whether a member has reported this node's removal, and no leader has contacted it since."""
+    """True from when a member reports this node's removal until a leader contacts this node."""
     _was_member: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -76,7 +86,7 @@ class ServingStatus:
 
     @property
     def has_leader(self) -> bool:
-        """Whether this node knows a leader, and has not given up waiting for its confirmation."""
+        """Whether this node knows a leader, and has not timed out waiting for it to respond."""
         return bool(self.context.raft.leader_id) and self._given_up_at != self.reads.confirmations
 
     def role(self) -> str:
@@ -88,10 +98,11 @@ class ServingStatus:
         return raft.role.value
 
     def is_current(self, elections: int = 1) -> bool:
-        """Return whether the local state was up to date within ``elections`` election timeouts.
+        """Return whether the state was up to date within the last ``elections`` election timeouts.
 
-        This uses the clock rather than ticks.  A process that was suspended must notice the gap
-        before it serves the requests that have queued up in its sockets.
+        The time is measured with the clock, because no ticks run while the process is suspended.  A
+        resumed process must notice the gap before it serves the requests that have queued up in its
+        sockets.
         """
         context = self.context
         raft = self.context.raft
@@ -133,7 +144,8 @@ class ServingStatus:
     def catch_up(self) -> Deferred[None]:
         """Return a Deferred that fires once this node has applied everything committed so far.
 
-        Without a leader, it fails immediately, unless the node has only just started.
+        If there is no leader, the Deferred fails immediately.  Only a node that has just started
+        waits for a leader to be elected.
         """
         context = self.context
         now = self.context.clock.seconds()
@@ -159,7 +171,8 @@ class ServingStatus:
         raft = self.context.raft
         election = context.settings.election
         if raft.leader_id and context.id not in raft.conf_state.voters:
-            # A non-voter never campaigns, so it would never forget a silent leader by itself.
+            # A voter forgets a silent leader when it starts a campaign.  A non-voter never
+            # campaigns, so it must be told to forget the leader.
             silence = raft.status().election_elapsed * context.settings.tick
             if silence >= election:
                 raft.forget_leader()
@@ -232,8 +245,8 @@ class ServingStatus:
     def refuses(self, message: Forward | AdminRequest | ReadIndex | RenewalRequest) -> bool:
         """On the leader, refuse a request from a non-member.  Return whether it was refused.
 
-        A non-member does not receive the log, so it knows neither the current tokens nor the
-        outcome.
+        A non-member does not receive the log, so its access tokens may be outdated, and it would
+        never learn the request's outcome.
         """
         context = self.context
         sender = message.from_

@@ -1,7 +1,7 @@
 """Enforces the work budget of transactions while the cluster version is still 1.
 
-That version's state machine has no budget.  This node therefore dry-runs each transaction against
-its own state, and refuses to propose one that exceeds the budget.
+In cluster version 1, the state machine does not limit a transaction's work.  This node therefore
+dry-runs each transaction against its own state, and refuses to propose it if it exceeds the budget.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from uring.raft_node.context import Context
 from uring.raft_node.store.failures import StoreFailed
 
 STEPS_EACH_TICK = 30_000
-"""The dry-run work per tick, in steps, after which further transactions are refused."""
+"""The limit on dry-run work per tick, in steps.  Transactions beyond the limit are refused."""
 
 
 @define(eq=False)
@@ -41,15 +41,15 @@ class BudgetCheck:
         size = machine.work.size
         try:
             refused = machine.excess(context.directory.state.begin(), change)
-        # Fail only this command.  The node's next write will stop it.
+        # Fail only this command.  The node will stop when it next writes to the failed store.
         except StoreFailed as problem:
             return Unavailable(f"the state could not be read: {problem}")
         self._steps += machine.work.steps - before
         if refused is not None:
             return (Conflict if refused.code == Conflict.code else TooLarge)(refused.reason)
         if isinstance(command, Once) and machine.work.size - size > ONCE_RESULT_BYTES_MAX:
-            # The result is stored as one record for deduplication, and a large one would evict
-            # other clients' results.
+            # A command with an idempotency key has its result stored, to answer retries.  Refuse a
+            # large result, because it would evict other clients' stored results.
             return TooLarge(
                 "until all members are upgraded, a request with an idempotency key can read or "
                 f"replace only {ONCE_RESULT_BYTES_MAX >> 20} MiB; do it in parts"

@@ -4,13 +4,14 @@ A batch keeps its sequence number until it is applied or times out.  It can ther
 again after a lost message or a leader change, and the state machine applies it only once.
 
 A batch includes the revision of the access tokens that its commands were checked against.  If the
-tokens have changed by the time it is applied, it has no effect, and its commands are rechecked and
-requeued.
+tokens have changed by the time the batch is applied, it has no effect, and its commands are
+rechecked and requeued.
 
-If a batch exhausts its log entry's work budget, the state machine postpones its remaining commands,
-and all batches that this node created before it learned of that.  They are requeued in their
-original order, except that the client that exhausted the budget (a slow client) moves to the back.
-A batch that overtakes an earlier one is postponed in the same way.
+Each log entry has a work budget.  If a batch exhausts that budget, the state machine postpones the
+batch's remaining commands: it skips them, and this node requeues them.  To keep the order, it also
+postpones the later batches that this node already has in flight, and any batch that overtakes an
+earlier batch.  Commands are requeued in their original order, with one exception: the client that
+exhausted the budget, called a slow client, moves to the back of the queue.
 """
 
 from __future__ import annotations
@@ -40,16 +41,25 @@ from uring.raft_node.settings import NodeSettings
 BATCH_COMMANDS_MAX = 2048
 """The maximum number of commands in one log entry.  Applying that many takes about 10 ms."""
 BATCH_PARTS_MAX = 4096
-"""The maximum comparisons and operations in one log entry.  A single transaction may exceed it."""
+"""The maximum number of comparisons and operations in one log entry.
+
+A transaction that has more than this gets a log entry of its own.
+"""
 BATCH_BYTES_MAX = 1024 * 1024
-"""The maximum bytes of encoded commands in one log entry.  A single command may exceed it."""
+"""The maximum size of the commands in one log entry, in bytes.  A lone command may be larger."""
 SINGLE_COMMANDS = 2
-"""The most commands that are still treated as a single client call.  Acquiring a lock takes two."""
+"""With at most this many commands waiting, the node assumes that only one client is active.
+
+The value is 2 because acquiring a lock takes two commands.
+"""
 REST_SECONDS = 1.0
-"""The longest time that a slow client's commands wait for the store to catch up, in seconds."""
+"""How long a client that exhausted a work budget may have to wait for the store, in seconds."""
 
 Complete: TypeAlias = Callable[[Done, Sequence[Any]], None]
-"""A function that reads the values omitted from a request's results, then calls its callback."""
+"""A function that completes a request's results, and then passes them to the ``Done`` callback.
+
+It reads the values that the state machine omitted from the results.
+"""
 
 
 class QueuedCommands(Struct, eq=False):
@@ -60,9 +70,10 @@ class QueuedCommands(Struct, eq=False):
     done: Done
     deadline: float
     check: Check | None
-    """Rechecks the commands' permissions.  None for internal commands, which need no token."""
+    """A function that rechecks permissions.  None for internal commands, which need no token."""
     number: int
-    """The request's sequence number in this process, which keeps the order when it is requeued."""
+    """The request's sequence number in this process.  A requeued request is sorted by
+    this number."""
     client: object
     """Identifies the client.  Requests from the same client keep their order."""
     parts: int
@@ -73,7 +84,7 @@ class QueuedCommands(Struct, eq=False):
 
 
 class Batch(Struct):
-    """The commands of one log entry that is in flight.  It has its newest command's deadline."""
+    """The commands of one log entry in flight.  ``deadline`` is the newest command's deadline."""
 
     sequence: int
     data: bytes
@@ -85,14 +96,18 @@ class Batch(Struct):
     tokens: int
     """The revision of the access tokens that the commands were checked against."""
     repeated: bool = False
-    """Whether the batch was proposed more than once, so a refusal may apply to only one copy."""
+    """Whether the batch was proposed more than once.
+
+    If so, a refusal does not prove that the batch failed, because another copy may have been
+    accepted.
+    """
 
 
 @define
 class Proposals:
     settings: NodeSettings
     incarnation: int
-    """A nonzero number that tells this process from earlier ones on the same data directory."""
+    """A nonzero number that distinguishes this process from earlier runs of the same node."""
     seconds: Callable[[], float]
     measures: Measures = field(factory=Measures)
     tokens: int = 0
@@ -110,9 +125,9 @@ class Proposals:
     _awaited: int = field(default=0, init=False)
     """No new batch is created until all batches up to this sequence number have completed."""
     _slow_clients: set[object] = field(factory=set, init=False)
-    """The clients that exhausted a work budget, whose commands move to the back of the queue."""
+    """The clients that exhausted a log entry's work budget.  They move to the back of the queue."""
     _rest_until: float = field(default=0.0, init=False)
-    """The time until which slow clients' commands wait, unless the store catches up earlier."""
+    """Until this time, slow clients' commands wait for the store to finish its pending writes."""
     waiting: int = field(default=0, init=False)
     waiting_bytes: int = field(default=0, init=False)
 
@@ -172,11 +187,12 @@ class Proposals:
     def next_batch(self) -> tuple[int, bytes] | None:
         """Create a batch from the queued commands, and return its sequence number and encoding.
 
-        Return None if nothing is queued, or if the queue must wait.  It waits when
-        :data:`~uring.core.keyspace.batch_deduplication.WINDOW` batches are in flight, because the
-        state machine cannot deduplicate more.  It also waits for any batch that will be postponed,
-        or refused because the tokens have changed, since that batch's commands must be retried
-        first.
+        Return None if nothing is queued, or if the queue must wait for one of these reasons:
+
+        - :data:`~uring.core.keyspace.batch_deduplication.WINDOW` batches are in flight, and the
+          state machine cannot deduplicate more.
+        - A batch in flight will be postponed, or refused because the tokens have changed.  That
+          batch's commands must be retried before any newer commands.
         """
         if not self._queue:
             return None
@@ -190,12 +206,14 @@ class Proposals:
             if self.has_room() or self.seconds() >= self._rest_until:
                 self._slow_clients.clear()
             elif self._queue[0].client in self._slow_clients:
-                # Let the store catch up first.  If it fell further behind, all clients would wait.
+                # Hold back this slow client until the store has caught up with its writes.  If the
+                # store fell further behind, all clients would have to wait.
                 return None
         requests, count, size = self._dequeue()
         self._sequence = sequence = self._sequence + 1
         if requests[0].is_slow:
-            # This batch will probably exhaust its budget, which would postpone any later batches.
+            # A slow client's batch will probably exhaust its work budget, and the state machine
+            # would then postpone all later batches.  So wait for this batch before creating more.
             self._awaited = sequence
         commands = [each.data for each in requests]
         node_id = self.settings.node_id
@@ -220,8 +238,8 @@ class Proposals:
         count = taken[0].count
         size = len(taken[0].data)
         parts = taken[0].parts
-        # A batch times out with its newest command.  Limit the spread of deadlines, so that the
-        # oldest command does not time out much too late.
+        # The whole batch times out at its newest command's deadline.  Only batch commands with
+        # similar deadlines, so that the oldest command's timeout is not delayed by much.
         latest = taken[0].deadline + self.settings.request_timeout / 10
         while queue and queue[0].deadline <= latest and queue[0].is_slow == taken[0].is_slow:
             more = count + queue[0].count
@@ -235,9 +253,10 @@ class Proposals:
         return taken, count, size
 
     def _move_back_slow_clients(self) -> None:
-        """Move slow clients' commands to the back of the queue.
+        """Move the commands of clients that exhausted a work budget to the back of the queue.
 
-        Their timeouts restart, because they are only waiting for other clients to make progress.
+        The commands' timeouts restart, because this extra wait only serves to let other clients go
+        first.
         """
         clients = self._slow_clients
         slow = [each for each in self._queue if each.client in clients]
@@ -252,7 +271,8 @@ class Proposals:
         self.tokens = revision
         waiting, self._queue = self._queue, deque()
         allowed = [each for each in map(self._still_allowed, waiting) if each is not None]
-        # Prepend instead of assigning: a refused command's callback may have queued a new command.
+        # Prepend to the queue instead of replacing it, because a refused command's callback may
+        # have queued a new command.
         self._queue.extendleft(reversed(allowed))
 
     def _still_allowed(self, request: QueuedCommands) -> QueuedCommands | None:
@@ -291,8 +311,8 @@ class Proposals:
         self.measures.commit.observe(self.seconds() - batch.proposed)
         results = applied.results
         if results is None or len(results) > batch.count:
-            # This entry is a duplicate.  The original was part of a snapshot that this node
-            # installed, so its results are unknown here.
+            # This entry is a duplicate of a batch that was already applied.  This node received the
+            # original only as part of a snapshot, so it does not know the results.
             reason = "this node installed a snapshot meanwhile; read before you write again"
             self._answer(batch.requests, OutcomeUnknown(reason))
             return
@@ -318,10 +338,11 @@ class Proposals:
             complete(each.done, found)
 
     def refuse(self, sequence: int, error: UringError) -> bool:
-        """Fail a batch that the leader did not accept with ``error``.
+        """Handle the leader's refusal of a batch: fail its commands with ``error``, and return
+        True.
 
         If the batch was proposed more than once, another copy may have been accepted.  In that
-        case, keep it waiting and return False.
+        case, keep the batch in flight and return False.
         """
         batch = self._batches.get(sequence)
         if batch is not None and batch.repeated:
@@ -337,9 +358,9 @@ class Proposals:
         return None if batch is None else batch.data
 
     def unresolved(self, older_than: float = 0.0) -> list[tuple[int, bytes]]:
-        """Return the batches last proposed at least ``older_than`` seconds ago, for a retry.
+        """Return the batches in flight that were last proposed at least ``older_than`` seconds ago.
 
-        This marks them as proposed again.
+        The caller must propose the returned batches again, because they are marked as retried.
         """
         now = self.seconds()
         again = [batch for batch in self._batches.values() if now - batch.proposed >= older_than]
@@ -434,7 +455,8 @@ def _rest_of(request: QueuedCommands, results: list[Any], complete: Complete) ->
     """Return a request for the remaining commands, given the ``results`` of the first ones."""
     rest = decode_commands(request.count, request.data)[len(results) :]
     answer = request.done
-    # Flatten the callbacks.  Nesting one for each postponement could overflow the stack.
+    # If the request was postponed before, unwrap its callback instead of wrapping it again.  One
+    # level of nesting per postponement could overflow the stack.
     if isinstance(answer, _Continued):
         results = answer.results + results
         complete = answer.complete if complete is call_back else complete
@@ -444,7 +466,10 @@ def _rest_of(request: QueuedCommands, results: list[Any], complete: Complete) ->
 
 
 class _Continued(Struct):
-    """The callback of a partly applied request.  It prepends the results received earlier."""
+    """The callback for the remaining commands of a partly applied request.
+
+    It calls the original callback with the earlier ``results``, followed by the remaining results.
+    """
 
     results: list[Any]
     done: Done

@@ -2,14 +2,14 @@
 
 A new leader gives each lease its full TTL again, so only the current leader needs to know about a
 renewal.  Each node sends its clients' renewals to the leader in batches, called rounds.  The leader
-first confirms that it is still the leader, as it does for a linearizable read.  This guarantees
-that any later leader is elected after the client's request, and that this leader has applied every
-lease revocation and expiry that earlier leaders appended.
+first confirms that it is still the leader, as it does for a linearizable read.  The confirmation
+guarantees that any later leader is elected after the client's request.  It also guarantees that
+this leader has applied every lease revocation and expiry that earlier leaders appended.
 
 The leader accepts a renewal only if the lease is alive and its expiry has not been proposed.  Any
-other renewal falls back to the log, where the state machine decides.  So do all renewals below
-cluster version 4, and those in flight when the tokens or the leader change, or when no reply
-arrives.
+other renewal is proposed through the log, where the state machine decides.  Renewals also use the
+log below cluster version 4, if the access tokens or the leader change while they are in flight, and
+if the leader does not reply.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ class _Request(Struct):
 
 @define
 class Pacing:
-    """Decides whether to delay renewals until the next tick, to batch them with later ones.
+    """Decides whether to delay lease renewals until the next tick, to batch them with later ones.
 
-    A round costs more than a single renewal, so batching matters when there are many clients.  But
-    it only slows down a program that renews its leases sequentially, because that program sends
-    nothing while it waits.  So each time a delay fails to collect more renewals, the number of
-    following rounds that are sent without delay is doubled.
+    Batching saves work when there are many clients, because each round (a batch sent to the leader)
+    has a fixed cost.  But a program that renews its leases one after another sends nothing while it
+    waits, so a delay only slows it down.  Delays therefore back off exponentially: whenever a delay
+    collects no further renewals, twice as many rounds as before are sent without delay.
     """
 
     tick: float
@@ -66,7 +66,10 @@ class Pacing:
         self._undelayed = max(0, self._undelayed - 1)
 
     def is_fleet(self, spread: float) -> bool:
-        """Return whether renewals spread over ``spread`` seconds suggest many separate clients."""
+        """Return whether the renewals probably come from many separate clients.
+
+        ``spread`` is the number of seconds between the first and the last renewal's arrival.
+        """
         return spread >= self.tick / 4
 
     def sent_with_tick(self, now: float, spread: float) -> None:
@@ -91,17 +94,19 @@ class Renewals:
     _is_due: bool = field(default=False, init=False)
     """Whether to send the queued renewals in this reactor iteration, not at the next tick."""
     _rounds: dict[bytes, list[_Request]] = field(factory=dict, init=False)
-    """The rounds that are waiting for the leader's reply, by round name, oldest first."""
+    """The batches of renewals that await the leader's reply, by round name, oldest first."""
     _count: int = field(default=0, init=False)
     _gathered: list[RenewalRequest] = field(factory=list, init=False)
-    """On the leader: the rounds to confirm together, using the next tick's heartbeats."""
+    """On the leader: the requests that wait for the next tick, to share one leadership check."""
 
     # -- for the clients of this node ------------------------------------------------------------
 
     def add(
         self, commands: Sequence[KeepAlive], done: Done, check: Check | None, client: object
     ) -> None:
-        """See :meth:`uring.core.engine.interface.Engine.submit`."""
+        """Renew leases.  The arguments are as for
+        :meth:`~uring.core.engine.interface.Engine.submit`.
+        """
         request = _Request(commands, done, check, client, self.context.clock.seconds())
         has_room = self.waiting + len(commands) <= self.context.settings.waiting_commands
         if not (has_room and all(0 < each.lease < ID_END for each in commands)):
@@ -197,8 +202,8 @@ class Renewals:
             )
 
     def _renew(self, caught_up: None, request: RenewalRequest, term: int) -> None:
-        # Check the term again.  If this node was deposed in the meantime, the read index may have
-        # come from its successor, and does not prove that this node leads.
+        # Check that this node is still the leader of the same term.  If it was deposed while
+        # catching up, the read index may have come from its successor, and so proves nothing.
         raft = self.context.raft
         if raft.is_leader and raft.term == term and request.tokens == self.proposals.tokens:
             self._reply(request, tuple([self.expiry.renew(each, term) for each in request.leases]))

@@ -41,7 +41,7 @@ class RemainingLeaseTime:
     _numbers: Iterator[int] = field(factory=count, init=False)
 
     def seconds_left(self, lease: int) -> Deferred[float | None]:
-        """Return the lease's remaining seconds; see Engine."""
+        """Return a Deferred of the seconds until ``lease`` expires; see ``Engine``."""
         context = self.context
         state = self.context.directory.state
         now = context.clock.seconds()

@@ -43,8 +43,8 @@ class LinearizableReads:
     caught_up_at: float = field(default=float("-inf"), init=False)
     """The last time at which this node is known to have been up to date.
 
-    This is when it requested the newest read index that it has since reached, so it has applied
-    everything that was committed before then.
+    Once the node has applied the log up to a read index, this is set to the time at which it
+    requested that index.  The node then has everything that was committed before that time.
     """
     waiting: int = field(default=0, init=False)
     confirmations: int = field(default=0, init=False)
@@ -67,9 +67,10 @@ class LinearizableReads:
             call_back(done, [error] * len(queries))
 
     def tokens_changed(self) -> None:
-        """Refuse the queries that the new tokens forbid.
+        """Remove the waiting queries that the changed access tokens forbid.
 
-        Their errors are delivered later, together with the results of the request's other queries.
+        A removed query's error is delivered later, together with the results of the other queries
+        in the same request.
         """
         asking = [] if self._asking is None else [self._asking]
         for reads in (self._queue, *[each.reads for each in (*asking, *self._confirmed)]):
@@ -88,7 +89,7 @@ class LinearizableReads:
         return self._asking is not None or bool(self._queue)
 
     def next_context(self, now: float) -> bytes | None:
-        """Return the context (a unique ID) of the ReadIndex request to send now, or None."""
+        """Return a unique ID (Raft's "context") for a ReadIndex request, or None if none is due."""
         asking = self._asking
         if asking is None:
             if not self._queue:

@@ -27,8 +27,8 @@ class Proposer:
     _postponed: list[tuple[int, bytes]] = field(factory=list, init=False)
     """The (sequence number, batch) pairs to propose again later, in ascending order.
 
-    These are the batches that the leader dropped, because of a leadership transfer or their size,
-    and all later batches, which must not overtake them.
+    A batch is added if the leader dropped it, because of a leadership transfer or because of its
+    size.  All later batches are added too, so that they do not overtake the dropped batch.
     """
     _next_attempt: float = field(default=0.0, init=False)
     """When a follower next retries the postponed batches."""

@@ -1,11 +1,13 @@
 """Runs queries against the local state, and computations for the APIs.  Slow ones use a thread.
 
 A query's cost is not known in advance, so it starts in the reactor or in the reader thread, each of
-which has a small work budget.  A query that exceeds its budget is restarted at the next level:
-reactor, reader thread, and finally scanner thread, where it delays only other long queries.
+which has a small work budget.  A query that exceeds the reactor's budget is restarted in the reader
+thread.  If it exceeds that budget too, it is restarted in the scanner thread, where it delays only
+other long queries.
 
-A CPU-bound thread holds the GIL for 5 ms every time the reactor needs it back, which is after every
-system call.  The interpreter's switch interval is therefore shortened while such a thread runs.
+The reactor releases the GIL for every system call, and a CPU-bound thread then keeps the GIL for 5
+ms.  To keep the reactor responsive, the interpreter's switch interval is shortened while such a
+thread runs.
 """
 
 from __future__ import annotations
@@ -42,13 +44,14 @@ from uring.raft_node.store.view import StateView
 T = TypeVar("T")
 SWITCH_SECONDS = 0.0001
 QUICK_KEYS = 100
-"""The highest key limit for which a range read gets the full REACTOR_BUDGET."""
+"""A range read gets the full REACTOR_BUDGET only if it asks for at most this many keys."""
 QUICK_PARTS = 400
 """A transaction with more comparisons and operations than this always runs in a thread."""
 SMALL_BUDGET = Budget(keys=QUICK_KEYS, size=128 << 10)
-"""The budget for trying a potentially large range read in the reactor first.
+"""The work budget for first trying a potentially large range read in the reactor.
 
-Most ranges turn out to be short, and a thread would have to wait for pending changes to be written.
+The attempt is worthwhile because most ranges turn out to be short, and because a thread could only
+read them after the pending changes have been written.
 """
 REACTOR_BUDGET = Budget(keys=1000, size=2 << 20)
 READER_BUDGET = Budget(keys=20_000, size=8 << 20)
@@ -57,7 +60,10 @@ SCANS_MAX = 256
 KEYS_AT_ONCE = 64
 """The number of single-key reads to combine into one batch."""
 TURN_BYTES = 8 << 20
-"""The response bytes after which queries yield to the reactor, as encoding responses blocks it."""
+"""Queries yield to the reactor after producing this many bytes of results.
+
+Otherwise encoding the responses would block the reactor for too long.
+"""
 
 REPLACED = "it is being replaced; try again"
 
@@ -69,7 +75,11 @@ _is_allowed = False
 
 
 def allow_short_switch_interval() -> None:
-    """Allow changes to the thread switch interval.  Only for a node that owns its process."""
+    """Enable :func:`short_switch_interval`.
+
+    The switch interval is a global setting, so call this only if the node has the process to
+    itself.
+    """
     global _is_allowed
     _is_allowed = True
 
@@ -120,7 +130,7 @@ def _unreadable(queries: Sequence[Query], why: str) -> list[Any]:
 
 
 def _finish(queries: Sequence[Query], done: Done, result: Any) -> None:
-    # The read failed because a snapshot has replaced the state, or the disk has failed.
+    # A read fails if a snapshot has replaced the state, or if the disk has failed.
     if isinstance(result, Failure):
         result = _unreadable(queries, result.getErrorMessage())
     call_back(done, result)
@@ -161,7 +171,7 @@ class QueryRunner:
     context: Context
     cursors: Cursors = field(factory=lambda: Cursors(threading.Lock()), init=False)
     _answered: int = field(default=0, init=False)
-    """The response bytes produced since queries last yielded to the reactor."""
+    """The size of the results produced since queries last yielded to the reactor, in bytes."""
     _later: deque[WaitingRead] = field(factory=deque, init=False)
     """The requests deferred to a later reactor iteration, because TURN_BYTES was exceeded."""
     _call: IDelayedCall | None = field(default=None, init=False)
@@ -194,7 +204,11 @@ class QueryRunner:
             self._call = self.context.clock.callLater(0, self._continue)
 
     def _continue(self) -> None:
-        """Run deferred requests, up to TURN_BYTES.  New requests do not queue behind the rest."""
+        """Run deferred requests until their results reach TURN_BYTES.
+
+        New requests get a separate allowance, so they need not wait for the remaining deferred
+        requests.
+        """
         self._call = None
         self._answered = 0
         size = 0
@@ -210,7 +224,8 @@ class QueryRunner:
     def _checked_again(self, read: WaitingRead) -> Done:
         """Wrap the callback of a deferred read, to recheck its permissions if the tokens change.
 
-        The read sees a later state, in which the client's token may have been revoked.
+        The recheck is needed because a deferred read sees a later state, in which the client's
+        token may have been revoked.
         """
         access = self.context.access
         revision = self.context.access.revision
@@ -241,7 +256,7 @@ class QueryRunner:
         except OverBudget:
             self._read_in_thread(queries, self._checked_again(reads[0]))
             return 0
-        # Fail only these queries.  The node's next write will stop it.
+        # Fail only these queries.  The node will stop when it next writes to the failed store.
         except StoreFailed as problem:
             answers = _unreadable(queries, str(problem))
         end = 0
@@ -284,7 +299,10 @@ class QueryRunner:
             call_back(done, _unreadable(queries, REPLACED))
 
     def complete(self, done: Done, results: Sequence[Any]) -> None:
-        """Read the values omitted from the commands' results in a thread, then call ``done``."""
+        """Fill in the values that the state machine omitted from ``results``, then call ``done``.
+
+        The values are read in the scanner thread.
+        """
         unknown = OutcomeUnknown("the transaction was carried out, but its result was lost")
         instead = [unknown if is_incomplete(each) else each for each in results]
 
@@ -307,8 +325,8 @@ class QueryRunner:
     ) -> bool:
         """Run ``work`` on a view of the state in a thread, then call ``done`` with its result.
 
-        The result may be a Failure.  Return False without doing anything if a snapshot is being
-        installed, or if the store has failed.
+        If ``work`` raises an exception, ``done`` receives a Failure.  Return False without doing
+        anything if a snapshot is being installed, or if the store has failed.
         """
         context = self.context
         if context.installing or context.directory.failed:
