@@ -25,10 +25,10 @@ from msgspec import Struct
 
 MAGIC = b"uring-backup 1\n"
 BLOCK_BYTES_MAX = 1 << 30
-"""A sanity limit on a block's length, larger than any real chunk.
+"""A sanity limit on a block's length, in bytes.  It is larger than any real chunk.
 
-A chunk holds either several records of up to 256 KiB in total, or a single larger record.  One
-record contains all the changes of a transaction.
+The limit is high because a chunk, although normally at most 256 KiB, may be a single record that
+contains all the changes of a transaction.
 """
 _LENGTH = struct.Struct(">I")
 _DIGEST_BYTES = 32
@@ -66,8 +66,8 @@ def block(data: bytes) -> bytes:
 def padded(summary: bytes, size: int) -> bytes:
     """Pad ``summary`` with spaces, so that the final checksum starts at a multiple of 512 bytes.
 
-    ``etcdctl snapshot save`` rejects any other file size.  ``size`` is the number of bytes that
-    have been written so far.
+    ``etcdctl snapshot save`` rejects a file whose checksum is not aligned this way.  ``size`` is
+    the number of bytes that have been written so far.
     """
     return summary + b" " * (-(size + 2 * _LENGTH.size + len(summary)) % 512)
 
@@ -98,7 +98,10 @@ class BackupReader:
         return self._first_chunk.startswith(_FIRST_KEY_OF_FORMAT_1, 2 * _LENGTH.size)
 
     def chunks(self) -> Iterator[bytes]:
-        """Yield every chunk.  BackupDamaged may be raised even after the last one was yielded."""
+        """Yield every chunk, and raise BackupDamaged if the file is truncated or corrupt.
+
+        The checksum is verified only after the last chunk has been yielded.
+        """
         chunk = self._first_chunk
         while chunk:
             yield chunk
@@ -109,7 +112,9 @@ class BackupReader:
             raise BackupDamaged("the checksum is wrong, or there is data after the end")
 
     def verify(self) -> Manifest:
-        """Read the whole backup, and return its manifest.  Raises BackupDamaged."""
+        """Read the whole backup and return its manifest, or raise BackupDamaged if it is
+        corrupt.
+        """
         for _ in self.chunks():
             pass
         return self.manifest

@@ -1,4 +1,4 @@
-"""Counts the keys in a backup, and looks for a much fuller backup in the same directory."""
+"""Counts the keys in a backup, and looks for a neighbouring backup with many more keys."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Contents:
 
 
 def read_contents(path: Path, progress: Callable[[int], None] = lambda size: None) -> Contents:
-    """Read and verify a whole backup.  Raises BackupDamaged, OSError."""
+    """Read a whole backup and count its keys.  Raise BackupDamaged if it is corrupt."""
     keys = 0
     with path.open("rb") as file:
         reader = BackupReader(file)
@@ -39,9 +39,10 @@ def read_contents(path: Path, progress: Callable[[int], None] = lambda size: Non
 def find_fuller(backup: Contents) -> Contents | None:
     """Return the newest backup in the same directory with more than twice as many keys, if any.
 
-    This detects an attempt to restore a cluster that was founded by accident.  Such a cluster is
-    not always empty, because programs store their schedules when they connect.  Other backups of
-    the same cluster are considered only if ``backup`` is empty.
+    Such a backup suggests that ``backup`` is the wrong one to restore, because it comes from a
+    cluster that was founded by accident.  Checking for an empty backup would not be enough, because
+    programs store their schedules as soon as they connect.  Other backups of the same cluster are
+    considered only if ``backup`` is empty.
     """
     compared = {backup.manifest.cluster} if backup.keys else set()
     for path, manifest in sorted(_siblings(backup.path), key=lambda each: -each[1].taken):
@@ -51,7 +52,8 @@ def find_fuller(backup: Contents) -> Contents | None:
             other = read_contents(path)
             if other.keys > 2 * backup.keys:
                 return other
-            # Backups can be large, so read only the newest non-empty one of each cluster.
+            # Backups can be large, so skip the older backups of this cluster once a non-empty
+            # backup has been read.
             if other.keys:
                 compared.add(manifest.cluster)
     return None

@@ -26,7 +26,7 @@ from uring.raft_node.store.leveldb import sync_directory
 _STAMP = "%Y%m%dT%H%M%SZ"
 _NAME = re.compile(r"uring-(\w+)-node(\d+)-(\d{8}T\d{6}Z)-(\d+)\.backup")
 ABANDONED_SECONDS = 3600.0
-"""The age, in seconds, at which an unmodified temporary file is assumed to be left by a crash."""
+"""A temporary file that is unmodified for this many seconds is assumed to be left by a crash."""
 
 
 class ArchiveError(Exception):
@@ -35,7 +35,7 @@ class ArchiveError(Exception):
 
 @frozen(order=True)
 class Kept:
-    """A complete backup file.  Backups sort by log index, because the clock may have been wrong."""
+    """A complete backup file.  Backups sort by log index, since timestamps may be wrong."""
 
     index: int
     taken: float
@@ -62,12 +62,12 @@ class Archive:
         return f"uring-{self.cluster[:8]}-node{self.node}-"
 
     def kept(self) -> list[Kept]:
-        """Return all complete backups, oldest first.  Raises ArchiveError."""
+        """Return this node's backups, oldest first.  Raise ArchiveError if listing them fails."""
         own = self.cluster[:8], self.node
         return sorted(kept for cluster, node, kept in self._scan() if (cluster, node) == own)
 
     def other_clusters(self) -> dict[str, Kept]:
-        """Map each other cluster's short ID to its newest backup.  Raises ArchiveError."""
+        """Return the newest backup of each other cluster in the directory, by short cluster ID."""
         found = sorted(self._scan(), key=lambda each: each[2].taken)
         return {cluster: kept for cluster, _, kept in found if cluster != self.cluster[:8]}
 
@@ -86,7 +86,11 @@ class Archive:
             raise ArchiveError(self._explain(problem)) from problem
 
     def begin(self) -> Draft:
-        """Start a backup.  Raises ArchiveError if one as large as the previous would not fit."""
+        """Create a temporary file for a new backup.
+
+        Raise ArchiveError if the file cannot be created, or if the disk has no room for another
+        backup as large as the previous one.
+        """
         kept = self.kept()
         path = self.path / f".{self._prefix}partial"
         path.unlink(missing_ok=True)
@@ -98,21 +102,22 @@ class Archive:
             raise ArchiveError(self._explain(problem)) from problem
 
     def write(self, draft: Draft, piece: bytes) -> None:
-        """Append ``piece`` to the draft if there is enough space.  Raises ArchiveError, OSError."""
+        """Append ``piece`` to the draft, or raise ArchiveError if the disk has no room for it."""
         self.check_room(len(piece))
         draft.file.write(piece)
 
     def finish(self, draft: Draft) -> tuple[Kept, list[str]]:
         """Verify and rename the draft, and delete the oldest backups beyond ``keep``.
 
-        Return the new backup and the names of the deleted files.  Raises ArchiveError,
-        BackupDamaged, OSError.
+        Return the new backup and the names of the deleted files.  Raise BackupDamaged if the draft
+        is corrupt, and ArchiveError if an existing backup has newer data.
         """
         manifest = draft.verified()
         kept = self.kept()
         newest = max((each.index for each in kept), default=0)
         if manifest.index < newest:
-            # Keeping this backup would eventually push out one that has newer data.
+            # Refuse a backup of older data, because keeping it would eventually cause a backup with
+            # newer data to be deleted.
             raise ArchiveError(
                 f"this node is still catching up: it has applied entry {manifest.index}, and its "
                 f"last backup has entry {newest}"
@@ -128,7 +133,7 @@ class Archive:
         return Kept(manifest.index, float(int(manifest.taken)), name, size), removed
 
     def check_room(self, wanted: int) -> None:
-        """Raise ArchiveError unless ``wanted`` bytes fit without touching the reserve."""
+        """Raise ArchiveError if writing ``wanted`` bytes would leave less than ``reserve`` free."""
         free = shutil.disk_usage(self.path).free
         if free - wanted < self.reserve:
             raise ArchiveError(
@@ -151,9 +156,9 @@ class Draft:
 
     @classmethod
     def beside(cls, path: Path) -> Draft:
-        """Create a temporary file next to ``path``, and delete abandoned ones.  Raises OSError."""
+        """Create a temporary file next to ``path``, and delete abandoned temporary files."""
         for other in path.parent.glob(f".{glob.escape(path.name)}.*.partial"):
-            # The file may have just been renamed by its writer, or may belong to another user.
+            # Ignore errors: the file may have just been renamed, or may belong to another user.
             with suppress(OSError):
                 if other.stat().st_mtime < time.time() - ABANDONED_SECONDS:
                     other.unlink()
@@ -161,14 +166,14 @@ class Draft:
         return cls(Path(name), os.fdopen(descriptor, "w+b"))
 
     def verified(self) -> Manifest:
-        """Sync and verify the file, and return its manifest.  Raises BackupDamaged, OSError."""
+        """Sync the file and return its manifest.  Raise BackupDamaged if the file is corrupt."""
         self.file.flush()
         os.fsync(self.file.fileno())
         self.file.seek(0)
         return BackupReader(self.file).verify()
 
     def keep_as(self, path: Path) -> None:
-        """Rename the draft to ``path``, preserving a replaced file's mode.  Raises OSError."""
+        """Rename the draft to ``path``.  If that file already exists, keep its permissions."""
         self.file.close()
         if path.exists():
             shutil.copymode(path, self.path)

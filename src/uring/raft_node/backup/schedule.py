@@ -28,17 +28,23 @@ from uring.raft_node.interfaces import Thread
 
 CHECK_SECONDS = 1.0
 RETRY_SECONDS = 300.0
-"""The longest delay before retrying a failed backup, in seconds.  The interval also caps it."""
+"""The longest delay before retrying a failed backup, in seconds.
+
+The delay is also never longer than the backup interval.
+"""
 FIRST_SECONDS = 30.0
 """The longest random delay between a node's start and an overdue backup, in seconds."""
 GRACE_SECONDS = 60.0
-"""Extra seconds, on top of two intervals, before the last backup is reported as too old."""
+"""The last backup is reported as too old after two backup intervals plus this many seconds."""
 RESCAN_SECONDS = 60.0
-"""How often to rescan the directory while it has backups of an unrelated cluster, in seconds."""
+"""How often to rescan the directory while it has an unrelated cluster's backups, in seconds."""
 VERIFY_BYTES_PER_SECOND = 1 << 20
-"""The minimum disk speed that the timeout for verifying a backup allows for."""
+"""The slowest expected disk speed, used to compute the timeout for verifying a backup."""
 OTHER_CLUSTERS_MAX = 8
-"""The maximum number of other clusters in the status, which is sent with every health report."""
+"""The maximum number of other clusters that the backup status lists.
+
+The status must stay small, because it is sent with every health report.
+"""
 _HANGS = "the disk of --backup-dir is not responding"
 
 T = TypeVar("T")
@@ -100,7 +106,7 @@ class PeriodicBackups:
         )
 
     def _overdue(self) -> str | None:
-        """Return a warning if the last backup is too old, as on a very slow disk, or else None."""
+        """Return a warning if the last backup is too old, and otherwise None."""
         running = self.context.clock.seconds() - self._since
         age = running if self.last is None else self._wall() - self.last.taken
         if running > GRACE_SECONDS and age > 2 * self.interval + GRACE_SECONDS:
@@ -108,7 +114,7 @@ class PeriodicBackups:
         return None
 
     def _is_due(self) -> bool:
-        # A backup that appears to be from the future means that the clock was set back.
+        # If the last backup is dated in the future, the clock was set back, so back up again.
         if self.last is None or self.last.taken > self._wall():
             return True
         return self.scheduled() > self.last.taken
@@ -116,8 +122,8 @@ class PeriodicBackups:
     def scheduled(self) -> float:
         """Return this node's most recent scheduled backup time, as a Unix timestamp.
 
-        It is rounded down to whole seconds, like the backups' timestamps, so that they are
-        comparable.
+        The time is rounded down to whole seconds, because it is compared with the backups'
+        timestamps, which are also whole seconds.
         """
         members = sorted({*self.context.members, self.context.id})
         share = members.index(self.context.id) / len(members)
@@ -160,7 +166,7 @@ class PeriodicBackups:
         self._publish()
 
     async def _run(self, archive: Archive) -> None:
-        # An earlier job is still blocked, and new jobs would only queue up behind it.
+        # Fail if an earlier job is still blocking the thread, as new jobs would queue behind it.
         if self._jobs:
             raise ArchiveError(_HANGS)
         kept, others = await self._in_thread(lambda: (archive.kept(), archive.other_clusters()))
@@ -174,11 +180,12 @@ class PeriodicBackups:
     def _note_others(self, newest: dict[str, Kept]) -> None:
         """Record which other clusters have backups in the directory, and log newly found ones."""
         context = self.context
-        # The check below needs the revision, which the snapshot is about to change.
+        # Skip the check while a snapshot is being installed, because it needs the state's revision.
         if context.installing:
             return
-        # A restore or a recovery raises the revision to a value derived from the wall clock, and
-        # nothing else does.  So the revision shows whether this cluster has replaced the other one.
+        # Detect whether this cluster has replaced the other cluster through a restore or a
+        # recovery.  Only those operations raise the revision to a value derived from the wall
+        # clock, so compare the revision with the time of the other cluster's backup.
         revision = context.state_machine.revision(context.directory.state)
         found = [
             OtherCluster(cluster, kept.name, replaced=revision >= clock_revision(kept.taken))

@@ -1,4 +1,4 @@
-"""Streams backups from a running node.  Each reads a point-in-time snapshot of the state."""
+"""Streams backups from a running node.  A backup reads a point-in-time snapshot of the state."""
 
 from __future__ import annotations
 
@@ -21,9 +21,12 @@ from uring.utils.batching import batched
 
 CHUNK_BYTES = 256 * 1024
 PIECE_BYTES = 1 << 20
-"""The maximum bytes per message.  A record can be far larger, but etcd clients accept only 4 MB."""
+"""The maximum size of one message, in bytes.
+
+Larger records are split across messages, because etcd clients accept at most 4 MB per message.
+"""
 BACKUPS_MAX = 2
-"""The maximum number of concurrent backups.  Each one pins old values on the disk."""
+"""The maximum number of concurrent backups, each of which keeps old values from being deleted."""
 PATIENCE_SECONDS = 60.0
 """The number of seconds after which a backup is cancelled if its receiver reads nothing."""
 
@@ -102,7 +105,7 @@ class Backup:
         self.close()
 
     def close(self) -> None:
-        """Release the database snapshot, which pins old values.  Safe to call more than once."""
+        """Release the database snapshot, so old values can be deleted.  Safe to call repeatedly."""
         self._is_over = True
         if self in self._running and not self._is_reading:
             self._running.remove(self)
@@ -115,7 +118,10 @@ class Backups:
     running: list[Backup] = field(factory=list, init=False)
 
     def begin(self) -> Backup:
-        """Start a backup of the applied state.  Raises Unavailable."""
+        """Start a backup of the applied state.
+
+        Raise Unavailable if this node is not a member, or if too many backups are running.
+        """
         context = self.context
         state = self.context.directory.state
         if context.id not in context.members:
@@ -148,7 +154,12 @@ class Backups:
                 call_back(backup.on_abort)
 
     def quorum_lost(self, problem: UringError) -> None:
-        """Fail the backups that need a quorum or a token, which may have been revoked unnoticed."""
+        """Fail the backups that cannot continue now that this node has lost contact with a
+        majority.
+
+        These are the backups that need a quorum.  If access tokens are required, all backups fail,
+        because this node would not notice that a token has been revoked.
+        """
         for backup in list(self.running):
             if backup.needs_quorum or self.context.access.required:
                 backup.end(problem)

@@ -1,8 +1,9 @@
 """Enforces the disk reserve and the quota, by refusing commands that may grow the state.
 
 After a write has failed on a full disk, LevelDB may lose later writes, so the first failed write
-makes the process exit (docs/internals/disk.md).  The reserve keeps the node away from that point.
-Below the reserve, the log is still written, and commands that free space are still accepted.
+makes the process exit (docs/internals/disk.md).  To avoid that, the node keeps some disk space
+free, called the reserve.  When less than the reserve is free, the node still writes its log, and
+still accepts commands that free space.
 
 Every node checks its own disk and publishes the result in its health report, because a follower
 must not accept data that the leader's disk cannot store.
@@ -25,18 +26,22 @@ from uring.raft_node.store.records import DATA
 
 CHECK_SECONDS = 1.0
 CLEAR_FACTOR = 1.1
-"""Hysteresis: writes resume once the free space and data size clear their limits by this factor."""
+"""The safety margin for accepting writes again, so that the node does not flap at a limit.
+
+The free space must exceed the reserve by this factor, and the quota must exceed the data size by
+the same factor.
+"""
 
 
 OWNERSHIP_BYTES_MAX = 1024
 
 
 def grows(command: Command | Op, state: Readable) -> bool:
-    """Return whether ``command`` may grow the state, and must be refused when space is low.
+    """Return whether ``command`` may grow the state, and so must be refused when space is low.
 
-    Changes to tokens and hash rings are always allowed: they are small, and removing one element
-    rewrites the others.  Changes to partition owners are also small, and workers would stall
-    without them.
+    Changes to access tokens and hash rings are always allowed, because they are small, and because
+    even removing one element is a write that stores the remaining elements.  Changes to partition
+    owners are allowed too, because they are small and workers would stall without them.
     """
     if isinstance(command, Once):
         command = command.command
@@ -59,7 +64,7 @@ def _updates_ownership(put: Put, state: Readable) -> bool:
 class DiskSpace:
     context: Context
     _release: Callable[[int], None]
-    """Reclaims the space of deleted keys, if the history has grown by the given number of bytes."""
+    """A function that reclaims the disk space of deleted keys; see ``Compaction.release_space``."""
     low: set[int] = field(factory=set, init=False)
     """The IDs of the nodes that are low on disk space or over their quota."""
     _next: float = field(default=0.0, init=False)
@@ -83,7 +88,7 @@ class DiskSpace:
         self.reported(self.context.id, bool(problem))
 
     def _check_reserve(self, factor: float) -> str:
-        """If the disk is nearly full, reclaim space and describe the problem.  Else return ""."""
+        """If the disk is nearly full, reclaim space and return a message.  Otherwise return ""."""
         reserve = self.context.settings.disk_reserve
         if not reserve or self.context.facts()["disk_free"] >= reserve * factor:
             return ""
@@ -91,7 +96,7 @@ class DiskSpace:
         return "the disk has less than its reserve left: new data is rejected"
 
     def _check_quota(self, factor: float) -> str:
-        """If the keys exceed the quota, reclaim space and describe the problem.  Else return ""."""
+        """If the quota is exceeded, reclaim space and return a message.  Otherwise return ""."""
         quota = self.context.settings.quota
         database = self.context.directory.state.database
         sizes = (database.size(DATA + each, DATA + after(each)) for each in (CLIENT, SYSTEM))

@@ -1,8 +1,9 @@
 """Compaction of the change history, which the leader proposes.
 
-A change is dropped once it is older than ``history_seconds`` and is not among the newest changes.
-It is dropped earlier if the history exceeds a configured limit or the size cap.  The floor is the
-revision up to which the history has been compacted.
+A change is dropped once it is older than ``history_seconds``, except that a fixed amount of the
+newest changes is always kept.  A change is dropped earlier if the history exceeds a configured
+limit, or the size cap that protects the disk.  The "floor" is the revision up to which the history
+has been compacted.
 """
 
 from __future__ import annotations
@@ -26,11 +27,12 @@ from uring.raft_node.requests.queries import QueryRunner
 from uring.raft_node.settings import HISTORY_CAP_BYTES
 
 NEWEST_REVISIONS, NEWEST_BYTES = 100_000, 64 << 20
-"""The default amount of recent history that is kept regardless of its age."""
+"""By default, this many revisions or bytes of the newest changes are kept regardless of age."""
 DISK_SHARE = 0.5
-"""The largest share of the fullest member's free space (above its reserve) for the history.
+"""The fraction of free disk space that the change history may use.
 
-The rest is headroom: compaction frees space only after a delay, and snapshots need space too.
+The free space is measured above the reserve, on the member with the fullest disk.  The rest is
+headroom, because compaction frees space only after a delay, and because snapshots need space too.
 """
 DISK_CHECK_SECONDS = 1.0
 SAMPLES = 60
@@ -40,9 +42,10 @@ WARNING_SECONDS = 600.0
 
 @define
 class RevisionTimes:
-    """Samples the revision over time, because the replicated state contains no timestamps.
+    """Estimates the age of revisions, by periodically recording the current revision.
 
-    All revisions that exist when the node starts are treated as new.
+    Sampling is needed because the replicated state contains no timestamps.  All revisions that
+    exist when the node starts are treated as new.
     """
 
     age: float
@@ -60,14 +63,17 @@ class RevisionTimes:
 
 @frozen
 class Retention:
-    """The rules for how much history to keep, evaluated at one moment."""
+    """The limits that currently decide how much of the change history is kept."""
 
     newest: tuple[int, int]
     """The (revisions, bytes) of recent history that are kept regardless of their age."""
     limits: tuple[int, int]
     """The maximum (revisions, bytes) of history to keep."""
     old: int
-    """The newest revision that is old enough to drop.  Later ones are kept, within ``limits``."""
+    """The newest revision that is old enough to drop.
+
+    Later revisions are dropped only if the history exceeds ``limits``.
+    """
 
     def is_exceeded(self, floor: int, revisions: int, size: int) -> bool:
         most_revisions, most_bytes = self.newest if self.old > floor else self.limits
@@ -90,7 +96,7 @@ class HistoryCompaction:
     _times: RevisionTimes = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _before: tuple[int, int] = field(default=(0, 0), init=False)
-    """The most recently computed floor, and the size in bytes of the records before it."""
+    """The last computed revision to compact to, and the size of the records before it in bytes."""
     _disk_cap: int = field(default=maxsize, init=False)
     _disk_checked: float = field(default=-math.inf, init=False)
     _warned: float = field(default=-math.inf, init=False)
@@ -136,7 +142,7 @@ class HistoryCompaction:
         )
 
     def _propose(self, floor: int, retention: Retention, result: Any) -> None:
-        # The read failed because a snapshot has replaced the state, or the disk has failed.
+        # The read fails if a snapshot has replaced the state, or if the disk has failed.
         if isinstance(result, Failure):
             self._is_busy = False
             return
@@ -149,7 +155,9 @@ class HistoryCompaction:
         self.submit([Compact(result[0])], self._proposed)
 
     def _warn_of_cap(self, cap: int, dropped: int) -> None:
-        """Warn if the size cap, rather than a configured limit, forces out recent revisions."""
+        """Warn that recent revisions are dropped to save space, unless the operator set
+        that limit.
+        """
         context = self.context
         now = self.context.clock.seconds()
         if context.installing or cap == context.settings.history_bytes:

@@ -1,8 +1,9 @@
 """Lease expiry: the leader tracks each lease's deadline, and proposes to expire overdue leases.
 
-A lease never expires early.  A new leader gives each lease its full TTL again.  A renewal counts
-from the moment when the leader confirms or applies it.  Time during which the process was suspended
-does not count, because renewals may have been waiting in its sockets.
+Three rules ensure that a lease never expires early.  A new leader gives each lease its full TTL
+again.  A renewed TTL starts only when the leader confirms or applies the renewal.  Time during
+which the leader's process was suspended does not count, because renewals may have been waiting in
+its sockets.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ READ_EACH_TICK = 2_000
 EXPIRE_EACH_TICK = 150
 """The maximum number of leases to expire per tick, which takes about 10 ms."""
 VISITED_EACH_TICK = 5000
-"""The maximum number of heap entries to pop per tick.  After many leases end, all may be stale."""
-KEYS_EACH_TICK = 1000
-"""Stop expiring leases for this tick once the chosen ones have this many keys in total.
+"""The maximum number of entries to pop from the deadline heap per tick.
 
-The keys' size needs no limit here, because each log entry has a work budget.
+This bounds the time spent on skipping stale entries, which pile up when many leases are revoked.
 """
+KEYS_EACH_TICK = 1000
+"""A tick stops expiring leases once the expired leases have this many keys in total."""
 REPEAT_SECONDS = 1.0
 """The seconds after which an expiry is proposed again if it has not been applied."""
 
@@ -39,7 +40,8 @@ class _Measured(Struct, frozen=True, gc=False):
     is_over: bool
     """Whether the lease's expiry has been proposed or its keys are being deleted.
 
-    Once an expiry is proposed, only a renewal that goes through the log can save the lease.
+    If True, the leader no longer renews the lease directly.  A renewal must go through the Raft
+    log.
     """
 
 
@@ -49,7 +51,10 @@ class LeaseExpiry:
     """``read(after, count)`` returns up to ``count`` leases with IDs above ``after``, ascending."""
     submit: Callable[[Sequence[Expire], Done], None]
     step: float
-    """The most seconds that one tick may add to the lease clock, so that a pause does not count."""
+    """The maximum number of seconds by which one tick advances the lease clock, ``_now``.
+
+    This limit keeps leases from expiring because the process was suspended.
+    """
     count_keys: Callable[[int], int] = lambda lease: 0
     has_room: Callable[[], bool] = lambda: True
     """Returns whether the store has kept up with writing earlier changes."""
@@ -64,9 +69,9 @@ class LeaseExpiry:
     _read_to: int | None = field(default=None, init=False)
     """The ID of the last lease that a new leader has loaded, or None once all are loaded."""
     _paused_until: float = field(default=0.0, init=False)
-    """The time until which expiries are paused, while the previous ones delete their keys."""
+    """No leases are expired before this time, so that earlier expiries can delete their keys."""
     _room_until: float = field(default=0.0, init=False)
-    """The time until which further expiries wait for the store to catch up with its writes."""
+    """Until this time, leases are expired only if the store has caught up with its writes."""
 
     @property
     def measured(self) -> int:
@@ -117,8 +122,8 @@ class LeaseExpiry:
         if not (lease.alive or lease.is_ending):
             self._known.pop(lease.id, None)
             return
-        # ``_now`` is the time of the last tick.  The next tick also counts the time between then
-        # and now, so add one step to keep the lease from expiring early.
+        # Add one step, because ``_now`` was last advanced at the previous tick.  The next tick will
+        # also count the time that passed before this call, which would shorten the TTL.
         deadline = self._now + self.step + lease.ttl_ms / 1000
         if lease.is_ending:
             deadline = self._now
@@ -154,8 +159,8 @@ class LeaseExpiry:
             keys += self.count_keys(lease)
         if not expired:
             return
-        # Pause until these keys are deleted.  A backlog of expiries in the log would delay all
-        # clients' writes.
+        # Pause further expiries until these leases' keys are deleted.  Otherwise expiries would
+        # pile up in the log and delay all clients' writes.
         if keys:
             self._paused_until = self._now + REPEAT_SECONDS
         self.submit(expired, partial(self._resume, self._now))
@@ -164,9 +169,10 @@ class LeaseExpiry:
         return bool(self._due) and self._due[0][0] <= self._now
 
     def _resume(self, began: float, results: object) -> None:
-        """Resume after a batch of expiries.  If more are due, first pause as long as it took.
+        """Resume expiring leases after a batch of expiries has completed.
 
-        This leaves half of the time for clients, and for a follower that is catching up.
+        If more leases are overdue, first pause for as long as the batch took.  The pause leaves
+        half of the time for clients, and for any follower that is catching up.
         """
         self._paused_until = 0.0
         if self._is_due():

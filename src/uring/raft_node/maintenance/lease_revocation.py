@@ -32,7 +32,7 @@ class LeaseEndings:
     state: Readable
     seconds: Callable[[], float]
     timeout: float
-    """The seconds without any key being deleted after which the client gets OutcomeUnknown."""
+    """The client gets OutcomeUnknown if no key is deleted for this many seconds."""
     _waiting: list[_Waiting] = field(factory=list, init=False)
 
     def after_last_key(self, done: Done) -> Done:

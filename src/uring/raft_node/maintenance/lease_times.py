@@ -18,12 +18,18 @@ from uring.core.keyspace.leases import GRANTS
 from uring.core.recipes.locks import split_key
 
 LOCKS_MAX = 10_000
-"""The maximum number of locks whose releases are remembered.  The oldest is evicted first."""
+"""The maximum number of locks whose release times are kept.  The oldest lock is evicted first."""
 RELEASES_MAX = 8
-"""The releases to remember per lock: the last holder's, and some by waiters that gave up."""
+"""The number of release times to keep per lock.
+
+More than one is needed, because a waiter that gives up also counts as a release.
+"""
 
 Rank = tuple[int, int]
-"""A lease's sort key: (grant sequence number, ID).  The number is 0 if the grant was not seen."""
+"""A sort key that orders leases by age: (grant sequence number, lease ID).
+
+The sequence number is 0 if this node did not see the grant.
+"""
 
 
 class Since(Struct, frozen=True):
@@ -43,10 +49,13 @@ class LeaseTimes:
     _renewed: dict[int, float] = field(factory=dict, init=False)
     """The time of each lease's last renewal, by lease ID."""
     _numbers: dict[int, int] = field(factory=dict, init=False)
-    """The sequence number of each lease's grant.  IDs give no order, as clients can choose them."""
+    """The order in which the leases were granted, as a sequence number by lease ID.
+
+    Lease IDs do not show the order, because clients can choose them.
+    """
     _counter: Iterator[int] = field(factory=lambda: count(1), init=False)
     _released: dict[bytes, list[tuple[Rank, Since]]] = field(factory=dict, init=False)
-    """For each lock: the rank and end time of leases that held or awaited it, sorted by rank."""
+    """For each lock, the (rank, end time) of the leases that held it or waited for it, by rank."""
 
     def reset(self, now: float) -> None:
         self._known_from = now
@@ -58,7 +67,11 @@ class LeaseTimes:
     def applied(
         self, now: float, is_current: bool, leases: Iterable[Lease], events: Iterable[Event]
     ) -> None:
-        """Record the lease changes of one entry.  The times are exact only if ``is_current``."""
+        """Record the lease changes of one log entry.
+
+        ``is_current`` says whether this node is up to date.  If not, the times are marked as
+        inexact.
+        """
         since = Since(now, is_current)
         ended: dict[int, Rank] = {}
         for lease in leases:
@@ -77,8 +90,9 @@ class LeaseTimes:
                 self._release(found[0], ended[found[1]], since)
 
     def _release(self, lock: bytes, rank: Rank, since: Since) -> None:
-        # Drop the earlier releases by higher-ranked leases.  Any lease that was queued behind them
-        # was also queued behind this one, so this release supersedes them.
+        # Forget earlier releases by leases that are younger than this lease (have a higher rank).
+        # Any waiter behind those leases was also behind this lease, so it cannot have acquired the
+        # lock before this release.
         known = [each for each in self._released.pop(lock, ()) if each[0] < rank]
         self._released[lock] = [*known, (rank, since)][-RELEASES_MAX:]
         if len(self._released) > LOCKS_MAX:
@@ -92,5 +106,5 @@ class LeaseTimes:
         return max([granted, *before], key=lambda since: since.at)
 
     def renewed(self, lease: int) -> float:
-        """Return when ``lease`` was last renewed, or when it was granted if it never was."""
+        """Return the time of the lease's last renewal, or of its grant if it was never renewed."""
         return self._renewed.get(lease) or self.since(lease).at

@@ -1,8 +1,8 @@
 """Decides when to write the state to the database, flush the database, and compact the log.
 
-A flush makes the state durable.  After it, the log needs only the entries that followers may still
-request, and the journal (the write-ahead file) can be overwritten.  The state machine's work is
-counted in steps.
+A flush makes the state durable.  After a flush, the log needs only the entries that followers may
+still request, and the journal (the write-ahead file) can be overwritten.  A "step" is the unit in
+which the state machine counts its work.
 """
 
 from __future__ import annotations
@@ -21,36 +21,36 @@ from uring.raft_node.store.log import STORED_BYTES
 from uring.raft_node.store.records import ENTRY, ENTRY_END
 
 HELD_BYTES = 1 << 30
-"""The log size, in bytes, above which entries are not kept for followers receiving a snapshot."""
+"""Once the log has this many bytes, it stops keeping entries for the receivers of snapshots."""
 REPLAY_STEPS = 300_000
-"""The state machine work, in steps, that triggers a database flush.
+"""The database is flushed after the state machine has done this many steps of work.
 
-A node that is killed must replay this much work before it serves again, which takes a few seconds.
+This limits the work that a killed node must replay before it serves again to a few seconds.
 """
 PAUSE_SECONDS, PAUSE_STEPS = 1.0, 100
-"""The node counts as idle if its state machine does fewer than PAUSE_STEPS in PAUSE_SECONDS."""
+"""The node is idle if its state machine does fewer than PAUSE_STEPS steps in PAUSE_SECONDS."""
 RESTED_STEPS = 40_000
-"""The minimum unflushed work, in steps, for which an idle node flushes the database.
+"""An idle node flushes the database if at least this many steps of work are unflushed.
 
-Replaying this much takes about a second.  Less is not worth a flush, which makes LevelDB compact
-its tables.
+Replaying this much work after a restart takes about a second.  Flushing less is not worthwhile,
+because every flush makes LevelDB compact its tables.
 """
 MERGE_CHECKS = 30
-"""The number of passes after a flush that free the files which LevelDB has compacted.
+"""How many times after a flush to free the files that LevelDB's compactions have made obsolete.
 
-The passes are PAUSE_SECONDS apart.
+The checks are PAUSE_SECONDS apart.
 """
 CLIENTS_FIRST_SECONDS = 0.05
-"""The delay, in seconds, before writing the changes of an expensive entry.
+"""The delay before an expensive entry's changes are written to the database, in seconds.
 
-The writer thread competes with the reactor for the GIL, so let the reactor first respond to the
-clients that the entry has kept waiting.
+The delay lets the reactor first respond to the clients that the entry has kept waiting.  Otherwise
+the writer thread would compete with the reactor for the GIL.
 """
 THROTTLE_SECONDS = 8.0
-"""The minimum number of seconds that the last quarter of the journal must last.
+"""Log writes are throttled so that the journal's last quarter lasts at least this many seconds.
 
-Writes are throttled to that rate.  A flush can block for seconds while LevelDB compacts its tables,
-and a full journal would stop all writes.
+This gives a flush time to free the journal before it is full, which would stop all writes.  A flush
+can block for seconds while LevelDB compacts its tables.
 """
 
 
@@ -69,15 +69,16 @@ class Compaction:
     _waiting: list[Callable[[], None]] = field(factory=list, init=False)
     """Callbacks to run when the next flush has finished."""
     _released: tuple[int, int] | None = field(default=None, init=False)
-    """The history's floor and its coarse size when disk space was last reclaimed."""
+    """The change history's compacted revision and rough size at the last ``release_space()``."""
     _is_merging: bool = field(default=False, init=False)
     _throttled: tuple[int, float] | None = field(default=None, init=False)
-    """The journal's used bytes and the time when throttling started; None if not throttled."""
+    """The (journal bytes used, time) at which throttling started, or None if not throttled."""
 
     def start_if_needed(self, is_heavy: bool = False) -> None:
         """Write pending changes if many are in memory, and flush the database if a limit is hit.
 
-        ``is_heavy`` means that clients have just been kept waiting by an expensive entry.
+        If ``is_heavy`` is True, an expensive entry has just kept clients waiting, so the write is
+        briefly delayed to serve them first.
         """
         context = self.context
         log = context.directory.log
@@ -145,7 +146,10 @@ class Compaction:
             self._delayed_write.cancel()
 
     def flush_if_nearly_full(self) -> None:
-        """Throttle and flush while the journal is over 3/4 full.  Called before each log write."""
+        """If the journal is over 3/4 full, throttle log writes and flush the database.
+
+        This is called before each log write.
+        """
         journal = self.context.directory.log.journal
         if journal.used <= 3 * (journal.file.size // 4):
             self._throttled = None
@@ -182,8 +186,8 @@ class Compaction:
             self._is_busy = False
             self._merge_checks = MERGE_CHECKS
             if self._waiting:
-                # Start the next flush before other long jobs, because log writes may be waiting for
-                # it.
+                # Start the next flush before any other long job, because log writes may be waiting
+                # for that flush.
                 self.flush()
             self._delete_old_changes()
             for callback in waiting:
@@ -199,9 +203,10 @@ class Compaction:
     def release_space(self, share: int) -> None:
         """Immediately reclaim the space of deleted keys and old changes, because space is low.
 
-        This reads the whole state and rewrites much of it.  It therefore runs again only after the
-        history has been compacted, or has grown by ``share`` bytes.  Deleting keys also grows the
-        history.
+        Reclaiming is expensive, as it reads the whole state and rewrites much of it.  It is
+        therefore skipped unless the change history has been compacted, or has grown by ``share``
+        bytes, since the last run.  The history's growth is a usable signal because every deletion
+        adds to the history.
         """
         state = self.context.directory.state
         changed = floor(state), present(state)[1] // share
@@ -233,12 +238,12 @@ class Compaction:
             )
 
     def _boundaries(self) -> tuple[int, int]:
-        """Return the arguments of :meth:`uring.raft_node.store.log.LogStore.flush`."""
+        """Return the two log indexes that limit compaction, as arguments for ``LogStore.flush``."""
         context = self.context
         log = context.directory.log
         state = context.directory.state
-        # The state may have applied more entries than the Raft core knows of.  The core still reads
-        # those entries, so they must stay in the log.
+        # The state may have applied entries that the Raft core does not know to be applied yet.
+        # The Raft core still reads those entries, so they must stay in the log.
         applied = min(state.applied_index, context.raft.applied)
         boundary = max(0, applied - context.settings.trailing_entries)
         stored = min(applied, max(boundary, log.trailing(STORED_BYTES)))

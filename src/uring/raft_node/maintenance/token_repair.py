@@ -1,7 +1,7 @@
-"""Repairs a corrupt value of the access tokens, which a 0.1.0 node may have accepted.
+"""Repairs the stored access tokens if a client has overwritten them with an invalid value.
 
-The tokens from before the corrupt write stay valid, but they exist only in the change history.  The
-leader writes them back before the history is compacted.
+A 0.1.0 node may have accepted such a write.  The previous tokens stay valid, but they exist only in
+the change history, so the leader writes them back before the history is compacted.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ class TokenRepair:
     submit: Callable[[Sequence[Txn], Done], None]
     _is_busy: bool = field(default=False, init=False)
     _reported: int = field(default=0, init=False)
-    """The revision of the last damaged value that was logged."""
+    """The revision of the last invalid tokens value that was logged, to log each only once."""
 
     def tick(self, is_leading: bool) -> None:
         access = self.context.access

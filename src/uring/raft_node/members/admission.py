@@ -1,6 +1,6 @@
 """Decides which nodes may connect, and records their hellos (the connection handshakes).
 
-An instance ID identifies a data directory.  It tells a member apart from a node that has the same
+An instance ID identifies a data directory.  It distinguishes a member from a node that has the same
 node ID but a different disk.
 """
 
@@ -55,10 +55,11 @@ class Admission:
         """Return the reason to refuse a node's connection, or None to accept it.
 
         A member that has lost its disk could vote twice in one term, so a member with a new
-        instance ID is refused.  The exception is a node that has applied more of the log than this
-        one: it may have been removed and added again in entries that this node has not seen.  This
-        node may need those entries, so it accepts the connection, but marks the peer as
-        :attr:`unproven`.
+        instance ID (a new data directory) is refused.
+
+        The exception is a peer that has applied more of the log than this node.  That peer may have
+        been removed and added again, in entries that this node still needs to receive.  Its
+        connection is therefore accepted, but it is marked as :attr:`unproven`.
         """
         ours = self.context.directory.identity
         if ours.cluster_id and hello.cluster_id and hello.cluster_id != ours.cluster_id:
@@ -102,8 +103,8 @@ class Admission:
         members = self.context.members
         for node_id, member in members.items():
             if self.announced.get(node_id) == self._recorded.get(node_id):
-                # No announcement is newer than the log's previous record, so adopt the log's
-                # current one.
+                # Nothing newer than the previous log record has been announced for this node, so
+                # replace the announced record with the current log record.
                 self.announced[node_id] = member
         self._recorded.update(members)
         own = members.get(context.id)

@@ -33,13 +33,13 @@ from uring.raft_node.raft.types import (
 )
 
 REMINDER_SECONDS = 1.0
-"""The seconds after which the node logs the peers that it is still waiting for."""
+"""After this many seconds, the node logs which peers it is still waiting for."""
 _FINAL = {
     "id": "is another node with the same --id",
     "instance": "belongs to a cluster in which this node had another data directory",
     "level": "belongs to a cluster that needs a newer program",
 }
-"""The hello refusal codes that waiting cannot resolve, with a description of the peer for each."""
+"""The handshake refusal codes that are permanent, each with a phrase that describes the peer."""
 _REMEDIES = {"id": "give one of them another --id", "level": "upgrade uring on this machine"}
 """Advice for the refusal codes that would also prevent joining the existing cluster."""
 
@@ -47,9 +47,9 @@ _REMEDIES = {"id": "give one of them another --id", "level": "upgrade uring on t
 def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None:
     """Make an open, empty data directory the first member of a new cluster, and sync it.
 
-    The first log entry adds the founder, so later members learn about it in the same way as about
-    any other member.  The cluster ID is written last, so it is safe to call this again after a
-    crash.
+    The first log entry adds the founder as a member, so later members learn about the founder from
+    the log, like any other member.  The cluster ID is written last, so it is safe to call this
+    function again after a crash.
     """
     identity = directory.identity
     if directory.log.last_index() == 0:
@@ -70,11 +70,11 @@ class Bootstrap:
     """Founds a cluster once every peer either refuses connections or belongs to no cluster.
 
     If a peer belongs to a cluster, this node exits.  If a peer does not respond, this node waits
-    for it.  While it waits, it behaves like any non-member, and can be added to a cluster.
+    for it.  Meanwhile, this node behaves like any non-member, and can be added to a cluster.
 
-    If several nodes are started with ``--bootstrap`` and reach each other, the one with the lowest
-    ID founds the cluster.  The others exit as soon as they receive its hello, before they reply, so
-    two would-be founders can never both conclude that the other has no cluster.
+    If several nodes are started with ``--bootstrap`` and reach each other, the node with the lowest
+    ID founds the cluster.  The other nodes exit as soon as they receive its handshake, without
+    replying.  Two such nodes can therefore never both conclude that the other has no cluster.
     """
 
     node: Context
@@ -85,7 +85,7 @@ class Bootstrap:
     core: Callable[[], RawNode]
     """Creates a Raft core from the data directory."""
     waits_for_all: bool = False
-    """Whether to also wait for peers that refuse connections, as their disks may hold a cluster."""
+    """If True, also wait for peers that refuse connections, as their disks may hold a cluster."""
     peers_option: str = "--peer"
     """The command-line option that listed the peers, for use in error messages."""
     log: Logger = field(factory=lambda: Logger(namespace="uring.bootstrap"))
@@ -108,7 +108,7 @@ class Bootstrap:
             self._reminder.cancel()
 
     def check(self, hello: Hello) -> HelloRefused | None:
-        """Exit if ``hello`` is from a founder with a lower ID, then apply ``Admission.check``."""
+        """Check a peer's handshake.  Exit if the peer is also bootstrapping and has a lower ID."""
         if self.is_waiting and hello.bootstraps and hello.node_id < self.node.id:
             self._refuse(f"{hello.address} is started with --bootstrap, too, and has a lower --id")
         return self.admission.check(hello)
@@ -124,8 +124,8 @@ class Bootstrap:
             is_free = answer.code == "self"
             final = _FINAL.get(answer.code, "")
         else:
-            # Treat a connection that closes without a reply like a refused one, because that is
-            # what a proxy does when the process behind it is not running.
+            # Treat a connection that closes without a reply like a refused connection.  A proxy
+            # closes connections in this way when the process behind it is not running.
             nobody = error.ConnectionRefusedError | error.ConnectionDone
             is_free = isinstance(answer.value, nobody) and not self.waits_for_all
             final = ""

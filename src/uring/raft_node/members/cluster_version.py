@@ -1,10 +1,10 @@
 """The cluster version: the highest format version that every member's release supports.
 
-It makes rolling upgrades possible: a node may write a new kind of command or record only once
-``current`` shows that all members can read it.
+The cluster version makes rolling upgrades possible.  A node may write a new kind of command or
+record only once ``ClusterVersion.current`` shows that all members can read it.
 
-The leader raises the cluster version when all members are connected and support a higher one.  It
-uses a configuration change for this, so that all replicas switch at the same log entry, and no
+The leader raises the cluster version when all members are connected and support a higher version.
+The increase is a Raft configuration change, so all replicas switch at the same log entry, and no
 older node can be added concurrently.  From then on, nodes that run an older release are refused.
 """
 
@@ -76,7 +76,7 @@ class ClusterVersion:
         return None if hello is None else hello.cluster_version
 
     def waits_for(self, members: Iterable[int]) -> list[int]:
-        """Return the members that block a version increase: they are outdated or disconnected."""
+        """Return the members that block a version increase by being outdated or disconnected."""
         if self.current >= self.supported:
             return []
         return [each for each in members if (self.supported_by(each) or 0) < self.supported]
@@ -119,7 +119,10 @@ class ClusterVersion:
             raft.propose_conf_change(change)
 
     def apply(self, version: int, transaction: StateTransaction) -> None:
-        """Apply a configuration change's cluster version (0 for none).  Raises ProgramTooOld."""
+        """Raise the cluster version to ``version``, if that is higher than the current version.
+
+        Raise ProgramTooOld if this release does not support ``version``.
+        """
         if version > self.current:
             require_support(version, self.supported)
             transaction.cluster_version = version

@@ -1,7 +1,7 @@
 """Records every node ID that has ever been a member, with the revision at which it last joined.
 
-This shows which IDs have never been used, and which keys belong to an earlier member with the same
-ID.
+The record shows which IDs have never been used.  It also shows whether a key was written before a
+member joined, and so belongs to an earlier member with the same ID.
 """
 
 from __future__ import annotations
@@ -14,7 +14,10 @@ from uring.core.keyspace import history
 from uring.core.keyspace.state import Readable, Transaction
 
 SINCE_VERSION = 3
-"""The first cluster version that records joins.  Earlier members count as joined at revision 0."""
+"""The first cluster version that records joins.
+
+Members that joined under an earlier version are recorded with revision 0.
+"""
 
 _KEY = b"m"
 _DECODER = msgspec.msgpack.Decoder(dict[int, int])

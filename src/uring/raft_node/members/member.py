@@ -32,7 +32,10 @@ class ChangeContext(NamedTuple):
     cluster_version: int
     """The version to raise the cluster to, or 0 to leave it unchanged (see cluster_version.py)."""
     call: Call | None = None
-    """The client call to mark as finished when the change is applied.  Needs cluster version 4."""
+    """The client request to record as finished, so that a late retry is recognized.
+
+    Only used from cluster version 4 onward.
+    """
 
 
 _CONTEXT = msgspec.msgpack.Decoder(ChangeContext)
@@ -53,5 +56,5 @@ def encode_member(
 
 
 def decode_member(context: bytes) -> ChangeContext:
-    """Decode the output of :func:`encode_member`.  Raises ``msgspec.DecodeError``."""
+    """Decode :func:`encode_member`'s output.  Raise ``msgspec.DecodeError`` if it is malformed."""
     return _CONTEXT.decode(context)

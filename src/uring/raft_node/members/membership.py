@@ -1,13 +1,13 @@
 """Handles operators' requests to add or remove members, and to transfer leadership.
 
-The node that receives a request keeps it until the applied configuration reflects it, or until it
-times out.  Meanwhile, a leader takes the next step on every tick, and any other node keeps
-resending the request to the leader.  A lost message or a leader change therefore delays a request,
-but never loses it.
+The node that receives a request keeps it until the change is applied, or until the request times
+out.  Meanwhile, a leader takes the next step on every tick, and any other node keeps resending the
+request to the leader.  A lost message or a leader change therefore delays a request, but never
+loses it.
 
-A request may be a delayed duplicate of a client call that has already finished.  The receiving node
-may not know that yet, or may be suspended after checking, so the leader checks again before each
-step.
+A request may be a delayed duplicate of a client request that has already finished.  The receiving
+node checks for this, but it may be out of date, or may be suspended after the check.  The leader
+therefore checks again before each step.
 """
 
 from __future__ import annotations
@@ -43,10 +43,11 @@ from uring.raft_node.requests.availability import ServingStatus
 REPEAT_SECONDS = 0.5
 """How often a follower resends a request to the leader, in seconds."""
 ADDRESS_WAIT_SHARE = 0.8
-"""The fraction of the request timeout to wait for a new member with no known address to connect.
+"""How long to wait for a new member to connect if its address is unknown.
 
-The node may still be starting, or backing off between connection attempts.  The rest of the timeout
-lets the refusal reach the node that received the request.
+The value is a fraction of the request timeout.  The new member may still be starting, or backing
+off between connection attempts.  The rest of the timeout leaves time to send the error to the node
+that received the request.
 """
 Action = Literal["add", "add-learner", "remove", "remove-forced", "transfer"]
 NEVER = float("-inf")
@@ -67,11 +68,17 @@ class PendingChange:
     no_quorum_since: float | None = None
     """When the leader first found that this removal would leave too few live voters."""
     transfer_begun: bool = False
-    """Whether a leadership transfer was started.  A second attempt would block writes again."""
+    """Whether a leadership transfer was started.  It is tried only once, as it blocks writes."""
     proposed: float = NEVER
-    """When the change was last proposed or sent to the leader.  After that, it may take effect."""
+    """When the change was last proposed or sent to the leader, or NEVER.
+
+    A change that was never proposed or sent is certain to have no effect.
+    """
     confirm: bool = False
-    """Whether the leader must confirm success, as an opposite change may still be in flight."""
+    """If True, the change is done only once the leader confirms it.
+
+    The local configuration is not proof enough while an opposite change may be in flight.
+    """
 
     def undoes(self, other: PendingChange) -> bool:
         kinds = {self.action.partition("-")[0], other.action.partition("-")[0]}
@@ -89,11 +96,17 @@ class MembershipChanges:
     serving: ServingStatus
     _pending: dict[tuple[str, int], PendingChange] = field(factory=dict, init=False)
     _recent: deque[PendingChange] = field(factory=lambda: deque(maxlen=100), init=False)
-    """Recent changes, even finished ones, kept so that resent older requests cannot undo them."""
+    """Recent changes, including finished ones.
+
+    They are kept so that an older request, when it is resent, cannot undo a newer change.
+    """
     _round: tuple[float, int] = field(default=(NEVER, 0), init=False)
-    """The start time and commit index of the learners' current catch-up round (thesis 4.2.1)."""
+    """The (start time, commit index) of the current catch-up round (thesis 4.2.1).
+
+    A learner is promoted to voter once its log reaches that commit index.
+    """
     _proposed_node: int = field(default=0, init=False)
-    """The node that the last proposed configuration change affects; 0 after a leader change."""
+    """The ID of the node in the last proposed configuration change, or 0 if it is unknown."""
 
     # -- requests --------------------------------------------------------------------------------
 
@@ -151,7 +164,7 @@ class MembershipChanges:
             self._advance(self._keep(change))
 
     def _keep(self, change: PendingChange) -> PendingChange:
-        """Add ``change`` to the pending changes, and finish any older ones that it reverses."""
+        """Add ``change`` to the pending changes, and finish the pending changes that it undoes."""
         for each in list(self._pending.values()):
             if change.undoes(each):
                 self._finish(each, None if self._is_done(each) else each.replaced())
@@ -226,8 +239,8 @@ class MembershipChanges:
                 deferred.callback(None)
             else:
                 deferred.errback(error)
-        # Treat a failed transfer as final.  Otherwise the requesting node would resend it, and
-        # block writes again.
+        # Report any failure of a leadership transfer, even if the outcome is unknown.  Otherwise
+        # the requesting node would resend the request, and a new transfer would block writes again.
         is_final = error is not None and (error.definite or change.action == "transfer")
         if change.asked_by and (is_final or (error is None and change.confirm)):
             reply = AdminReply(
@@ -246,14 +259,15 @@ class MembershipChanges:
     def _is_done(self, change: PendingChange) -> bool:
         raft = self.context.raft
         if self._removes_self(change) and not change.asked_by:
-            # A node's own removal is done only once another member has confirmed it, in a reply or
-            # a health report.  The local log does not show whether the others know about it.
+            # This node's own removal is done only once another member has confirmed it, in a reply
+            # or a health report.  The local log does not show whether the other members know about
+            # the removal.
             return not self.serving.is_member and self.context.id in self.context.members
         if change.confirm and not raft.is_leader:
             return False
         if change.action.startswith("remove") and raft.leader_id not in raft.conf_state.voters:
-            # Wait for a leader that is a voter.  A leader that has removed itself may not yet have
-            # told the last voter that it is now alone.
+            # The removal is not done until a remaining voter is the leader.  A leader that has
+            # removed itself may not yet have told the last voter that the removal is committed.
             return False
         return (change.action == "transfer" or self._is_durable()) and self._is_in_force(change)
 
@@ -267,7 +281,7 @@ class MembershipChanges:
         if change.action == "transfer":
             return self.context.raft.leader_id == change.node_id
         if self.context.raft.conf_change_pending and self._proposed_node in (0, change.node_id):
-            return False  # A configuration change is still in flight, and it may reverse this one.
+            return False  # A configuration change is still in flight, and it may undo ``change``.
         if change.action == "add":
             return change.node_id in conf.voters and not conf.voters_outgoing
         if change.action == "add-learner":
@@ -275,7 +289,7 @@ class MembershipChanges:
         return change.node_id not in {*conf.voters, *conf.learners, *conf.voters_outgoing}
 
     def _late_copy(self, change: PendingChange) -> UringError | None:
-        """Return an error if ``change`` may be a delayed duplicate of a finished client call."""
+        """Return an error if ``change`` may be a delayed duplicate of a finished client request."""
         context = self.context
         call = change.call
         if change.action == "transfer":
@@ -295,7 +309,7 @@ class MembershipChanges:
         return None
 
     def _problem(self, change: PendingChange) -> UringError | None:
-        """Return why a change is impossible in the present configuration, or None."""
+        """Return an error if ``change`` is impossible in the current configuration, or None."""
         conf = self.context.raft.conf_state
         if not conf.voters:
             return self.serving.unavailable()
@@ -313,7 +327,7 @@ class MembershipChanges:
         return None
 
     def _advance(self, change: PendingChange) -> None:
-        """Take the next step if this node is the leader.  Otherwise resend the request to it."""
+        """Take the change's next step on the leader, or resend the request on any other node."""
         context = self.context
         change.address = change.address or self._known_address(change.node_id)
         if context.raft.is_leader:
@@ -342,8 +356,8 @@ class MembershipChanges:
 
     def _propose_next(self, change: PendingChange) -> UringError | None:
         """Propose the next step of ``change``.  Return an error if the change is impossible."""
-        # Waiting also lets a new leader apply its predecessor's entries, which may show that the
-        # client's call has already finished.
+        # Wait while a configuration change is pending.  A new leader thus first applies its
+        # predecessor's entries, which may show that the client's request has already finished.
         must_wait = self.context.raft.conf_change_pending
         if change.action == "transfer" and not (must_wait and change.call):
             return self._transfer(change)
@@ -360,9 +374,9 @@ class MembershipChanges:
             change.proposed = self.context.clock.seconds()
             return None
         if change.action == "remove" and not self._has_quorum_without(change.node_id):
-            # The core clears the voters' activity flags at every quorum check, so a live voter can
-            # briefly look inactive.  Refuse only if the quorum is missing for a whole election
-            # timeout.
+            # Refuse the removal only if the quorum is missing for a whole election timeout.  A live
+            # voter can briefly look inactive, because the Raft core clears the voters' activity
+            # flags at every quorum check.
             now = self.context.clock.seconds()
             if change.no_quorum_since is None:
                 change.no_quorum_since = now
@@ -400,10 +414,11 @@ class MembershipChanges:
         return None
 
     def _new_member(self, change: PendingChange) -> MemberRecord | UringError | None:
-        """Return the record for a new member, with its instance ID only if it is connected now.
+        """Return the record for a new member.
 
-        An instance ID that was announced earlier may belong to a lost disk.  If the address is
-        unknown, return None while there is time left for the node to connect, and then an error.
+        The record includes an instance ID only if the node is connected now, because an ID that was
+        announced earlier may belong to a lost disk.  If the node's address is unknown, return None
+        to wait for the node to connect, or an error once that wait has timed out.
         """
         present = self.admission.connected(change.node_id)
         if present is not None and change.address == present.address:
@@ -438,11 +453,12 @@ class MembershipChanges:
         """On the leader, record members' new instance IDs and addresses, and promote learners.
 
         A learner becomes a voter only after its instance ID is in the log, and the promoting entry
-        includes that ID again.  Every node that counts its vote can therefore verify its instance.
+        includes that ID again.  Every node that counts the new voter's vote can therefore verify
+        its instance ID.
 
-        A learner has caught up when it has all entries that were committed at the start of the
-        current round, which lasts one election timeout.  Under load, it would never have every
-        committed entry.
+        A learner is promoted when it has all entries that were committed at the start of the
+        current round, which lasts one election timeout.  Requiring the latest commit index instead
+        would keep a learner from ever being promoted under load.
         """
         raft = self.context.raft
         members = self.context.members
@@ -454,8 +470,9 @@ class MembershipChanges:
         for node_id, member in members.items():
             present = self.admission.connected(node_id)
             if present is None and member.instance:
-                # Fall back to an address that another member has announced.  Members that moved at
-                # the same time may be unable to connect until the log has their new addresses.
+                # The member is not connected, so use the address that another member has announced
+                # for it.  If several members moved at the same time, they may be unable to connect
+                # until the log has their new addresses.
                 present = self.admission.announced.get(node_id)
             if present is None or present == member:
                 continue

@@ -1,9 +1,10 @@
 """Detects a member that has restarted from an older copy of its data directory.
 
-A copy has the same instance ID as the original, so its hello is accepted.  The Raft core detects
-the rollback only if the leader has not changed, or if the logs contradict each other
-(:mod:`uring.raft_node.raft.divergence`).  Every node therefore also remembers each peer's highest
-applied index, and sends it back in health reports, so that the peer can check its own log.
+A copy has the same instance ID as the original, so the member's handshake is accepted.  The Raft
+core detects the rollback only if the leader has not changed, or if the logs contradict each other
+(:mod:`uring.raft_node.raft.divergence`).  To cover the other cases, every node remembers each
+peer's highest applied index, and sends it to that peer in health reports.  The peer then checks
+that its log still reaches that index.
 """
 
 from __future__ import annotations
@@ -16,7 +17,10 @@ from uring.raft_node.context import Context
 from uring.raft_node.raft.divergence import lost_entries
 
 _LogId: TypeAlias = tuple[bytes, bytes]
-"""Identifies a log as (cluster ID, instance ID).  ``uring recover`` changes only the cluster ID."""
+"""Identifies a node's log, as (cluster ID, instance ID).
+
+The cluster ID is included because ``uring recover`` changes it, but keeps the instance ID.
+"""
 
 
 @define(eq=False)
@@ -30,7 +34,9 @@ class AppliedByPeers:
             self._highest[peer] = log, max(applied, self.highest(peer))
 
     def highest(self, peer: int) -> int:
-        """Return the highest index that ``peer`` has applied with its current directory, or 0."""
+        """Return the highest index that ``peer`` has applied from its current data
+        directory, or 0.
+        """
         log, index = self._highest.get(peer, (None, 0))
         return index if log == self._log_id(peer) else 0
 
@@ -38,15 +44,15 @@ class AppliedByPeers:
         hello = self.context.hellos.get(peer)
         if hello is None:
             return None
-        # A new member does not reconnect to the node that added it, so its hello there still has no
-        # cluster ID.  Fall back to this node's cluster ID.
+        # If the peer's handshake has no cluster ID, use this node's.  That happens when this node
+        # added the peer, because a new member does not reconnect to the node that added it.
         return hello.cluster_id or self.context.directory.identity.cluster_id, hello.instance_id
 
     def check_own(self, applied: int, witness: int) -> None:
-        """Raise LogDiverged if the log lacks an entry that node ``witness`` saw this node apply.
+        """Raise LogDiverged if this node's log ends before index ``applied``.
 
-        An applied entry is committed and durable, so neither a crash nor a new leader can remove
-        it.
+        The peer ``witness`` has seen this node apply that entry.  An applied entry is committed and
+        durable, so neither a crash nor a new leader can explain its absence.
         """
         if applied > self.context.raft.last_index:
             raise lost_entries(self.context.raft.last_index, applied, witness)

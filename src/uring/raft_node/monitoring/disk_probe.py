@@ -27,7 +27,7 @@ KEPT_SECONDS = 1.0
 
 
 def measure(directory: str | os.PathLike[str], clock: Callable[[], float]) -> list[float]:
-    """Time a few synced writes in ``directory``, and return their seconds.  Raises OSError."""
+    """Make a few synced writes in ``directory``, and return their durations in seconds."""
     path = Path(directory) / NAME
     found: list[float] = []
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -49,7 +49,7 @@ class DiskProbe:
 
     directory: Path
     submit: Callable[[Callable[[], Any], Callable[[Any], None]], None]
-    """``submit(work, done)`` runs ``work`` in a thread, then ``done(result or Failure)``."""
+    """``submit(work, done)`` runs ``work`` in a thread, and passes the outcome to ``done``."""
     seconds: Callable[[], float]
     clock: Callable[[], float] = time.perf_counter
     _waiting: list[Deferred[dict[str, Any]]] = field(factory=list, init=False)
@@ -57,7 +57,9 @@ class DiskProbe:
     _at: float = field(default=float("-inf"), init=False)
 
     def ask(self) -> Deferred[dict[str, Any]]:
-        """Return a Deferred of ``{"writes_ms": [...]}``.  A write error becomes Unavailable."""
+        """Return a Deferred of ``{"writes_ms": [...]}``.  It fails with Unavailable if a write
+        does.
+        """
         answer: Deferred[dict[str, Any]] = Deferred()
         if self.seconds() - self._at < KEPT_SECONDS:
             answer.callback(self._last)

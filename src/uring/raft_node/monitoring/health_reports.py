@@ -54,9 +54,12 @@ class Health(Struct, frozen=True):
     """The free disk space, in bytes, below which the node rejects new data."""
     disk_free: int = -1
     feature_level_supported: int = 1
-    """The highest cluster version that the node supports.  Peers and clients rely on this name."""
+    """The highest cluster version that the node supports.
+
+    The field keeps its old name ("feature level") because peers and clients rely on it.
+    """
     wall_time: float = 0.0
-    """The node's wall clock, as a Unix timestamp.  Only log messages depend on it."""
+    """The node's wall-clock time, as a Unix timestamp.  It is used only for log messages."""
     commands: int = 0
     """The number of applied commands, from the clients of all nodes."""
     commits: int = 0
@@ -103,10 +106,11 @@ class HealthReports:
     )
 
     def greet(self, peer: int) -> None:
-        """Send a report to a newly connected peer.
+        """Send a health report to a newly connected peer.
 
-        The report includes the highest index that the peer has applied.  A peer that was restarted
-        from an old copy of its disk thus detects the rollback before it can vote.
+        The report includes the highest index that the peer is known to have applied.  If the peer
+        was restarted from an old copy of its disk, that index lets it detect the rollback before it
+        votes.
         """
         if self._applied.highest(peer):
             body = _ENCODER.encode(self.own())

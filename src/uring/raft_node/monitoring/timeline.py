@@ -13,7 +13,7 @@ from typing import Any
 from attrs import define, field, frozen
 
 SILENT_SECONDS = 3.0
-"""The seconds without a health report (sent once per second) after which a member is silent."""
+"""A member is shown as silent after this many seconds without a health report from it."""
 KEPT_SECONDS = 86_400.0
 EVENTS_MAX = 2000
 """The maximum number of events to keep."""
@@ -34,10 +34,10 @@ class Seen:
 
 @define
 class _Member:
-    """A member's last known state.  A change to it produces an event."""
+    """A member's last known state.  Each change of this state adds an event to the timeline."""
 
     patience: float
-    """When this node started or resumed observing the member.  Earlier silence does not count."""
+    """When this node started or resumed observing the member.  Silence is measured from then."""
     silent: bool = False
     uptime: float = 0.0
     faults: tuple[str, ...] = ()
@@ -79,8 +79,8 @@ class Timeline:
     def sweep(self, now: float, members: Mapping[int, Seen]) -> None:
         """Record events for members whose state has changed.  Called about once per second.
 
-        A late call means that this node was itself suspended, so the other members are not reported
-        as silent for that time.
+        If a call comes much later, this node was itself suspended.  The other members are then not
+        reported as silent for that time.
         """
         before, self._swept = self._swept, now
         if before is not None and now - before > SILENT_SECONDS:
@@ -124,8 +124,8 @@ class Timeline:
             self._note(now, "restarted", f"{node} was restarted", node=node)
         known.uptime = seen.uptime
         if node != self._id:
-            # A report can be a second old.  If there is a leader by now, ignore a candidate role in
-            # it, because that election is over.
+            # Ignore the reported role if there is a leader by now.  A report can be a second old,
+            # so it may show a candidate in an election that is already over.
             self.role(now, node, "" if self._leader else seen.role, seen.term)
         for fault in sorted(set(seen.faults) - set(known.faults)):
             self._note(now, "fault", f"{node}: {fault}", node=node, fault=fault)

@@ -1,10 +1,13 @@
 """Derives metrics about timer attempts from the key changes that this node applies.
 
-A worker creates a claim key when it starts an attempt, and deletes it when the attempt finishes.
-This code runs for every change, so it matches only claim keys, and then inspects the adjacent
-changes.  A worker deletes the timer's index entry directly before it stores the claim.  When it
-releases the claim, the deletion is followed by changes to the slot, the ending and the timer's
-record, in this order.  Each of the three may be absent.
+A worker creates a claim key when it starts an attempt to run a timer, and deletes that key when the
+attempt finishes.  This code runs for every key change and must be fast, so it looks only for claim
+keys, and then inspects the adjacent changes.  It relies on the order of a worker's writes:
+
+- At the start of an attempt, the timer's index entry is deleted directly before the claim key is
+  created.
+- At the end, the claim key is deleted first.  Changes to the ``slot``, ``ending`` and ``timer``
+  keys follow in this order, but each of them may be absent.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ _match_claim = re.compile(rb"(%b([^/]{1,%d})/)run/(.+)" % (_PREFIX, SET_NAME_BYT
 _decode_claim = decoder(ClaimInfo).decode
 _decode_record = decoder(Record).decode
 _RELEASE_CHANGES = 3
-"""The maximum number of changes between a claim's deletion and the timer's record, inclusive."""
+"""When an attempt ends, the timer's record is at most this many changes after its claim key."""
 
 
 def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None:
@@ -50,14 +53,15 @@ def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None
 
 def _count_start(activity: TimerActivity, claim: Change, entry: Event, timer: bytes) -> None:
     if type(entry) is not Change or entry.new or entry.revision != claim.revision:
-        # The claim did not replace an index entry, so no attempt has started.  It may have been
-        # copied from another cluster, for example.
+        # When a worker starts an attempt, it deletes the timer's index entry just before creating
+        # the claim key.  This key was created some other way, for example by copying it from
+        # another cluster, so do not count it.
         return
     end = -len(timer) - 1  # The keys of all timer indexes end with /TIME/NAME.
     try:
         started = _decode_claim(claim.new[value_start(claim.new) :]).started
         delay = (started - int(entry.name[end - TIME_DIGITS : end])) / 1000
-    # Another client has stored an unrelated value under a timer's key.
+    # Ignore a value that cannot be parsed: any client can write to a timer's keys.
     except (ValueError, OverflowError, RecursionError):
         return
     if delay < 0:
@@ -90,6 +94,6 @@ def _ending_in_record(claim: Change, record: Change) -> str:
         return apparent_ending(
             claimed_id, _decode_record(old), _decode_record(new), set_at > claimed_at
         )
-    # Another client has stored an unrelated value under a timer's key.
+    # Ignore a value that cannot be parsed: any client can write to a timer's keys.
     except (ValueError, RecursionError):
         return "none"
