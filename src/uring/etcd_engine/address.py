@@ -12,7 +12,7 @@ from uring.utils.inputs.files import expand, read_secret
 from uring.utils.runtime.endpoints import SECURE, endpoint
 
 SCHEMES = {"etcd://": "", "etcds://": SECURE}
-"""Maps each URL scheme to the prefix for its endpoints.  ``etcds://`` means TLS."""
+"""Maps each URL scheme to the string that is prepended to its endpoints.  ``etcds://`` is TLS."""
 DEFAULT_PREFIX = "/uring/"
 _FILES = ("ca", "cert", "key", "password-file")
 _PASSWORD = re.compile(r"(?<=://)([^:@/?\[]*):(?:[^/?]*|(?![0-9]+[,/?]).*)@", re.DOTALL)
@@ -28,7 +28,10 @@ class Login:
     password_file: str | None = None
 
     def read_password(self) -> str:
-        """Return the password, rereading ``password_file`` if there is one.  Raises ValueError."""
+        """Return the password, rereading ``password_file`` if there is one.
+
+        Raise ValueError if the file is unusable.
+        """
         if self.password_file is None:
             return self.password
         return read_secret(self.password_file, "password-file")
@@ -52,9 +55,10 @@ class EtcdAddress:
 
 
 def parse(text: str) -> EtcdAddress:
-    """Parse an etcd address.  Raises ValueError, whose message never includes the password.
+    """Parse an etcd address, or raise ValueError if it is invalid.
 
-    File paths are made absolute, because the files are read again later.
+    The error message never includes the password.  File paths are made absolute, because the files
+    are read again later.
     """
     scheme = next((each for each in SCHEMES if text.startswith(each)), None)
     if scheme is None:

@@ -22,14 +22,15 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.translation import Translation
 
 CURRENT_SECONDS = 3.0
-"""The seconds without a response from etcd after which cached data is no longer served."""
+"""Cached data is served only if etcd has responded within this many seconds."""
 
 
 @define
 class State:
-    """An in-memory set of keys that were read from etcd, for use by the keyspace's functions.
+    """An in-memory copy of keys that were read from etcd.
 
-    Implements :class:`uring.core.keyspace.state.Readable`.
+    It implements :class:`uring.core.keyspace.state.Readable`, so that code written for a node's
+    state can read these keys.
     """
 
     _items: dict[bytes, bytes]
@@ -63,7 +64,7 @@ class State:
         return (name for name, _ in self.iterate(prefix, start, stop))
 
     def close(self) -> None:
-        """Do nothing.  Callers treat this object like a node's state view, which they close."""
+        """Do nothing.  This method exists because callers expect a node's ``StateView``."""
 
 
 @define(eq=False)
@@ -76,7 +77,7 @@ class Cluster:
     header: m.ResponseHeader = field(factory=m.ResponseHeader, init=False)
     """The header of the response with the highest revision so far."""
     tokens_valid_at: int = field(default=0, init=False)
-    """The highest revision at which the tokens in ``access`` are known to have been current."""
+    """The highest revision at which the cached access tokens are known to have been current."""
     problem: UringError | None = field(default=None, init=False)
     """The error of the last :meth:`catch_up`, or None if it succeeded."""
     _answered_at: float = field(default=float("-inf"), init=False)
@@ -97,8 +98,8 @@ class Cluster:
     def catch_up(self) -> Deferred[None]:
         """Refresh the revision and the access tokens with a linearizable read.
 
-        Callers that arrive during a read share the next one, because the read in flight could miss
-        a token change that preceded their call.
+        Callers that arrive while a read is in flight wait for the next read, which they share.  The
+        read in flight could miss a token change that happened before their call.
         """
         waiter: Deferred[None] = Deferred()
         self._waiting.append(waiter)
@@ -113,8 +114,8 @@ class Cluster:
                 waiting, self._waiting = self._waiting, []
                 try:
                     await self.read_tokens()
-                # Also fail the callers that are waiting for the next read, which would take just as
-                # long and fail too.
+                # If the read fails, also fail the callers that are waiting for the next read.
+                # Otherwise they would wait just as long again, probably for the same error.
                 except UringError as error:
                     waiting = waiting + self._waiting
                     self._waiting = []
@@ -128,7 +129,10 @@ class Cluster:
             self._is_reading = False
 
     async def read_tokens(self, is_stale: bool = False, **options: Any) -> m.ResponseHeader:
-        """Read the access tokens, and return the response's header.  Raises Unavailable."""
+        """Reload the access tokens from etcd, and return the response's header.
+
+        Raise Unavailable if etcd cannot be reached, or refuses the read.
+        """
         request = self.names.range(Range(AUTH), is_stale)
         known = self.header.revision
         try:
@@ -146,8 +150,8 @@ class Cluster:
                 self.tokens_valid_at = 0
         self.load_tokens(found.kvs, self.note(found))
         if not is_stale:
-            # Set this only after loading the tokens, because requests that wait for it will use
-            # them.
+            # Set this flag only after loading the tokens, because it lets requests be checked
+            # against them.
             self.access.is_current = True
         return found.header
 
@@ -169,9 +173,9 @@ class Permit:
     requests: Sequence[Any]
 
     def renew(self) -> int:
-        """Recheck the requests if the tokens have changed, and return the tokens' revision.
+        """Recheck the requests if the access tokens have changed, and return the tokens' revision.
 
-        Raises UringError if the current tokens forbid any of the requests.
+        Raise UringError if the current tokens forbid any of the requests.
         """
         if self.revision != self.access.revision and self.check is not None:
             for problem in filter(None, self.check(self.requests)):

@@ -63,7 +63,7 @@ from uring.utils.runtime.twisted import TwistedRuntime
 T = TypeVar("T")
 TICK_SECONDS = 0.5
 HEALTH_SECONDS, VERSION_SECONDS = 2.0, 10.0
-"""The polling intervals for the status of all etcd members, and of the current member only."""
+"""The interval for polling all etcd members, and the interval for polling only the one in use."""
 REQUESTS_MAX = 10_000
 """The maximum number of requests that may be in flight to etcd."""
 
@@ -73,7 +73,11 @@ def not_supported(what: str) -> NotSupported:
 
 
 class WithoutMembers:
-    """The Engine methods about members and disks.  They are empty or fail, as etcd manages both."""
+    """Placeholders for the Engine methods that manage members, disks and backups.
+
+    With etcd as the store, uring manages none of these, so the methods return empty results or
+    fail.
+    """
 
     __slots__ = ()
 
@@ -95,7 +99,10 @@ class WithoutMembers:
         return fail(not_supported("there is no disk to measure"))
 
     def stamp(self) -> None:
-        """Return no stamp: etcd cannot count requests, so idempotency markers expire by time."""
+        """Return None, because etcd cannot count requests as idempotency stamps require.
+
+        Idempotency keys expire after a fixed time instead (see idempotency.py).
+        """
 
     def is_finished(self, call: Call) -> bool:
         return False
@@ -118,13 +125,13 @@ def _ignore(failure: Failure) -> None:
 class EtcdEngine(WithoutMembers):
     """An Engine that stores its data in etcd.
 
-    The constructor raises ValueError if a file named in the address is unusable.  Idempotency keys
-    are remembered for at least ``marker_seconds``.
+    The constructor raises ValueError if a certificate or password file in the address is unusable.
+    Idempotency keys are remembered for at least ``marker_seconds``.
     """
 
     node_id = 1
     follows_all_members = True
-    """Whether to poll the status of all etcd members continuously, rather than only on demand."""
+    """If True, poll the status of every etcd member.  Otherwise poll only the member in use."""
 
     def __init__(
         self,
@@ -177,7 +184,9 @@ class EtcdEngine(WithoutMembers):
         await self.channel.close()
 
     def _tick(self) -> None:
-        """Refresh the access tokens, which also checks that the current etcd member can serve."""
+        """Refresh the access tokens, which also checks that etcd is reachable, and tick the
+        watches.
+        """
         self._ticking = self.runtime.call_later(TICK_SECONDS, self._tick)
         self.access.is_current = self.is_current()
         self.catch_up().addErrback(_ignore)
@@ -228,7 +237,7 @@ class EtcdEngine(WithoutMembers):
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """See Engine.  Unpaged reads of the current state all see the same revision."""
+        """Run ``queries``.  Unpaged range reads of the current state share one revision."""
         permit = Permit(self.access, self.access.revision, check, queries)
 
         async def run() -> list[Any]:
@@ -251,7 +260,10 @@ class EtcdEngine(WithoutMembers):
     def _run(
         self, work: Callable[[], Coroutine[Any, Any, Sequence[Any]]], count: int, done: Done
     ) -> None:
-        """Run ``work``, and pass its ``count`` results to ``done``.  Refuse it if overloaded."""
+        """Run ``work``, and pass its ``count`` results to ``done``.
+
+        If too many requests are in flight, pass ``count`` Overloaded errors instead.
+        """
         if self._under_way >= REQUESTS_MAX:
             problem = Overloaded("too many requests are waiting for etcd; try again later")
             done([problem] * count)
@@ -284,8 +296,8 @@ class EtcdEngine(WithoutMembers):
     async def _apply_with_grant(self, grant: Grant, txn: Txn, permit: Permit) -> list[Any]:
         """Send a lock's lease grant and transaction concurrently, so etcd can commit them together.
 
-        If the transaction overtakes the grant, etcd refuses it without any effect, and it is
-        retried.
+        If the transaction arrives before the grant, etcd refuses the transaction because the lease
+        does not exist yet.  The transaction is then retried after the grant.
         """
         granting = Deferred.fromCoroutine(self._try(self._leases.grant(grant)))
         result = await self._try(self._apply(txn, permit))
@@ -298,10 +310,13 @@ class EtcdEngine(WithoutMembers):
     async def _apply_batch(
         self, batch: Sequence[Command], permit: Permit, earlier: Sequence[Any]
     ) -> Sequence[Any]:
-        """Return the results of applying ``batch``.  ``earlier`` has the preceding results."""
+        """Apply ``batch`` and return its results.
+
+        ``earlier`` holds the results of the request's preceding commands.
+        """
         if earlier and isinstance(earlier[-1], Unavailable):
-            # Etcd is unavailable.  Fail the remaining commands now, rather than let each one time
-            # out.
+            # The previous command found etcd unavailable.  Fail the remaining commands immediately,
+            # rather than let each of them time out.
             return [earlier[-1]] * len(batch)
         if len(batch) == 1:
             return (await self._try(self._apply(batch[0], permit.of(batch), bool(earlier))),)
@@ -332,8 +347,8 @@ class EtcdEngine(WithoutMembers):
         if isinstance(command, KeepAlive):
             return await self._leases.keep_alive(command.lease)
         if isinstance(command, Revoke):
-            # Refresh the tokens first.  Unlike a transaction, a revocation cannot be made
-            # conditional on them.
+            # Reload the access tokens before checking permissions.  A transaction can be made
+            # conditional on unchanged tokens, but etcd cannot do that for a lease revocation.
             if not has_read_tokens:
                 await self.catch_up()
             if isinstance(command, RevokeWithin):
@@ -374,7 +389,7 @@ class EtcdEngine(WithoutMembers):
     # -- information -----------------------------------------------------------------------------
 
     def require(self, permission: Permission) -> None:
-        """Allow everything: direct callers of the engine need no token.  See Engine."""
+        """Allow every operation, because callers inside this process need no access token."""
 
     @property
     def is_remote(self) -> bool:
@@ -432,16 +447,17 @@ def _no_warnings(last: float) -> dict[str, Any]:
 def _is_present_range(query: Query) -> bool:
     """Return whether ``query`` is an unpaged read of the current state, which can be batched.
 
-    Reads of past revisions are sent separately, because etcd refuses a whole transaction if one of
-    its revisions is unavailable.
+    Reads of past revisions are not batched, because one unavailable revision would make etcd refuse
+    the whole batch.
     """
     return isinstance(query, Range) and not query.revision and not reads.is_paged(query)
 
 
 def _only_check(command: Command) -> Compare | None:
-    """Return the comparison of a transaction that does nothing if it holds, as in Unlock.
+    """If ``command`` does nothing when its only comparison holds, return that comparison.
 
-    Such a transaction can first be tried as a read.  Return None for any other command.
+    Unlock uses such a transaction.  The caller can first evaluate the comparison with a read, and
+    skip the write if it holds.  Return None for any other command.
     """
     match command:
         case Txn((Compare(_, "create", "=", _, b"") as compare,), ()):

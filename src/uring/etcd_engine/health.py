@@ -18,7 +18,7 @@ from uring.utils.runtime.http import HttpClient
 from uring.utils.runtime.network import NoResponse
 
 NEARLY_FULL = 0.8
-"""The fraction of its quota at which an etcd database is reported as nearly full."""
+"""An etcd database is reported as nearly full once it uses this fraction of its quota."""
 METRICS_SECONDS = 60.0
 METRICS_TIMEOUT_SECONDS = 2.0
 _GAUGE = re.compile(rb"^(etcd_\w+) (-?[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]{1,2})?)\n", re.MULTILINE)
@@ -66,7 +66,9 @@ class Health:
 
     @property
     def crashes_on_cancel(self) -> bool:
-        """Whether the current member may be etcd 3.5.0-3.5.4, which a cancelled read can crash."""
+        """Whether the member in use may run etcd 3.5.0-3.5.4, which can crash on a
+        cancelled read.
+        """
         version = self.members[self._channel.endpoint].version
         return version is None or _CRASHES_ON_CANCEL.match(version) is not None
 
@@ -85,10 +87,10 @@ class Health:
         await self._ask(self.members[self._channel.endpoint])
 
     async def refuse_if_full(self) -> None:
-        """Raise Refusal if the NOSPACE alarm is still active, so that the write is never sent.
+        """Raise Refusal if etcd's NOSPACE alarm is still active.  Call this before sending a write.
 
-        etcd's own check misses puts in nested transactions, and its refusal leaves the outcome
-        unknown.
+        Leaving the check to etcd is not enough: etcd overlooks puts in nested transactions, and
+        when it does refuse a write for lack of space, the write may still have been applied.
         """
         await self.refresh_present()
         if self.is_full:
@@ -98,7 +100,8 @@ class Health:
         await self._ask(member)
         if member.problem is not None:
             return
-        # Before etcd 3.6, the quota is available only from the metrics endpoint.
+        # Also read the member's metrics periodically, because before etcd 3.6 only the metrics show
+        # the quota.
         now = self._runtime.seconds()
         is_status_denied = not member.version
         if is_status_denied or now >= self._metrics_at.get(member.endpoint, now):
@@ -135,7 +138,7 @@ class Health:
             member.has_leader = None
             if errors.NO_LEADER in member.problem:
                 member.has_leader = False
-            # Reread the metrics when the member is back, as it may restart with a different quota.
+            # Reread the metrics when the member is back, as it may have restarted with a new quota.
             self._metrics_at.pop(member.endpoint, None)
         else:
             member.problem = None
@@ -155,7 +158,10 @@ class Health:
     # -- reports ---------------------------------------------------------------------------------
 
     def faults(self, can_serve: bool) -> dict[str, str]:
-        """Return a description of each fault, by code.  Only "leader" means that etcd is down."""
+        """Return a description of each of etcd's faults, by fault code.
+
+        Only the code "leader" means that etcd is down.
+        """
         faults = {}
         members = self.members.values()
         answering = [each for each in members if each.problem is None]

@@ -1,8 +1,8 @@
 """Applies a write with an idempotency key at most once, by storing a marker key in etcd.
 
 The write's transaction checks that its marker, ``PREFIX/once/KEY``, does not exist yet, and creates
-it.  The marker's value is a hash of the command, plus the branch that the transaction took.
-Markers are attached to leases, and expire with them.
+the marker.  The marker's value is a hash of the command, plus the branch that the transaction took.
+Markers are attached to leases, so etcd deletes them when the leases expire.
 """
 
 from __future__ import annotations
@@ -40,15 +40,18 @@ from uring.etcd_engine.translation import Translation
 from uring.utils.runtime.base import Runtime, Task
 
 KEEP_SECONDS = 60.0
-"""The minimum lifetime of a marker, in seconds.  The maximum is twice as long."""
+"""The minimum lifetime of an idempotency marker, in seconds.  The maximum is twice as long."""
 LEASE_MARKERS = 64
-"""The number of markers after which a new lease is granted.
+"""Once a lease has this many idempotency markers attached, a new lease is used.
 
-For each put by a non-root user, etcd checks the permissions of all keys on the lease, so leases
-must stay small.
+Leases must stay small because, for each put by a non-root user, etcd checks the permissions of all
+keys on the lease.
 """
 _LEASE_IDS = 0x7572 << 48
-"""The high bits ("ur" in ASCII) of marker lease IDs, by which lease listings filter them out."""
+"""The ID prefix ("ur" in ASCII) of the leases for idempotency markers.
+
+Lease listings use the prefix to hide these internal leases.
+"""
 _ENCODER = msgspec.msgpack.Encoder()
 _UNKNOWN = (
     "a request with this idempotency key was applied, but its result is not kept; read the keys"
@@ -80,13 +83,19 @@ class Marker:
         return m.RequestOp(request_put=m.PutRequest(self.key, value, lease))
 
     def has_succeeded(self, stored: m.KeyValue) -> bool | None:
-        """Return whether the recorded transaction succeeded, or None if it was another command."""
+        """Return whether the transaction that stored this marker succeeded.
+
+        Return None if a different command stored the marker, which means that the key was reused.
+        """
         return stored.value.endswith(b"+") if stored.value[:-1] == self.digest else None
 
 
 @define(eq=False)
 class MarkerLeases:
-    """Grants the leases for this process's markers.  They are replaced, and never renewed."""
+    """Grants the leases to which this process attaches its idempotency markers.
+
+    A lease is never renewed.  When it is too old or too full, a new lease replaces it.
+    """
 
     _channel: Channel
     _runtime: Runtime
@@ -97,7 +106,10 @@ class MarkerLeases:
     _granting: Task[None] | None = field(default=None, init=False)
 
     async def take(self, count: int) -> int:
-        """Return the lease to attach ``count`` new markers to.  Raises Refusal and UringError."""
+        """Return a lease for ``count`` new idempotency markers, granting one if needed.
+
+        Raise Refusal or UringError if the grant fails.
+        """
         while self._runtime.seconds() >= self._usable_until:
             granting = self._grant_soon()
             await granting.wait()
@@ -129,8 +141,8 @@ class MarkerLeases:
             await self._channel.call(methods.GRANT, request, repeatable=True)
         except Refusal as refusal:
             if not refusal.says(errors.LEASE_EXISTS):
-                # Drop ``is_repeated``: it describes the grant, and the caller's write has not been
-                # sent.
+                # Raise a new Refusal without ``is_repeated``.  That flag would suggest that the
+                # caller's write may have been applied, but only the grant was sent.
                 raise Refusal(str(refusal)) from None
         except OutcomeUnknown as error:
             raise Unavailable(f"etcd has not granted a lease in time: {error}") from None
@@ -140,10 +152,12 @@ class MarkerLeases:
 
 
 async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) -> Any:
-    """Reconstruct the result that ``command`` had when it stored the marker.  Raises UringError.
+    """Return the original result of a retried ``command``, whose idempotency marker exists.
 
-    The marker cannot hold the result, because an etcd transaction cannot copy values.  But the
-    marker has the write's revision, so the previous values can be read from etcd's history.
+    The marker does not contain the result, because an etcd transaction cannot copy values into
+    another key.  Instead, the result is rebuilt by reading etcd's history at the marker's revision.
+    Raise IdempotencyKeyReused if another command stored the marker, and OutcomeUnknown if the
+    result cannot be rebuilt.
     """
     has_succeeded = marker.has_succeeded(stored)
     revision = stored.mod_revision
@@ -167,15 +181,16 @@ async def replay(reads: Reads, command: Op, marker: Marker, stored: m.KeyValue) 
 
 
 async def _result(reads: Reads, op: Op, earlier: Sequence[Op], revision: int) -> OpResult:
-    """Reconstruct the result of ``op``, which followed the ``earlier`` operations of its branch."""
+    """Rebuild the result of ``op``.  ``earlier`` holds the transaction's preceding operations."""
     if isinstance(op, Txn):
-        # The marker does not record which branch a nested transaction took.
+        # The result is unknown, as the marker does not record a nested transaction's branch.
         raise OutcomeUnknown(_UNKNOWN)
     query = op if isinstance(op, Range) else Range(op.key, b"" if isinstance(op, Put) else op.end)
     changes = [each for each in earlier if isinstance(each, Put | DeleteRange)]
     is_changed = any(_overlap(each, query) for each in changes)
     if is_changed and query.end:
-        # The range was read midway through the transaction, and no revision has that state.
+        # An earlier operation of the same transaction changed this range.  ``op`` may thus have
+        # seen an intermediate state, which no revision in etcd's history shows.
         raise OutcomeUnknown(_UNKNOWN)
     at = query.revision or (revision if is_changed else revision - 1)
     found = await reads.range(replace(query, revision=at))

@@ -1,6 +1,7 @@
 """Runs the keepers, the background jobs that maintain partition assignments and hash rings.
 
-Every process runs them, but they are active only in the one that is elected as the leader.
+Every process starts the keepers, but they only do work in the process that is elected as the
+leader.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from uring.core.ring.takeover import CHECK_SECONDS, TakeOver
 from uring.errors import UringError
 
 TTL_MS = 2000
-"""The TTL of the leader's lease, which is the shortest that etcd allows."""
+"""The TTL of the leader's lease, in milliseconds.  etcd allows no shorter TTL."""
 PAUSE_SECONDS = 0.5
 _log = Logger(namespace="uring.etcd")
 
@@ -34,8 +35,8 @@ _log = Logger(namespace="uring.etcd")
 class Leadership:
     """Elects one process as the leader, using a key with a lease.
 
-    A brief overlap of two leaders is harmless, because the keepers' writes are conditional on what
-    they have read.
+    The leader maintains partition assignments and hash rings.  A brief overlap of two leaders is
+    harmless, because a leader's write succeeds only if the data that it has read is unchanged.
     """
 
     _engine: Engine
@@ -121,12 +122,14 @@ class Keepers:
     async def _check_rings(self) -> None:
         """Check the hash rings periodically.
 
-        This avoids LoopingCall, which would install Twisted's global reactor in a client's program.
+        This is a plain loop because Twisted's LoopingCall would install the global reactor in a
+        client's program.
         """
         take_over = TakeOver(self._engine, self.leadership.is_leader)
         while True:
             await deferLater(self._clock, CHECK_SECONDS)
-            # Await a separate Deferred, because the one from check() would swallow a cancellation.
+            # Await a separate Deferred, so that stop() can cancel this loop.  The Deferred that
+            # check() returns would swallow the cancellation.
             checked: Deferred[None] = Deferred()
             take_over.check().chainDeferred(checked)
             await checked

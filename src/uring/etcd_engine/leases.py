@@ -27,27 +27,33 @@ from uring.etcd_engine.idempotency import is_marker_lease
 from uring.etcd_engine.reads import Reads
 
 LEASES_READ_MAX = 127 // LEASE_KEYS_SHOWN
-"""The maximum leases per page of a listing, so that their keys fit in one etcd transaction."""
+"""The maximum number of leases per page of a listing.
+
+The limit lets one etcd transaction (127 operations) read the keys of all leases on the page.
+"""
 SCAN_KEYS = 2000
 KNOWN_MAX = 20_000
 RENEWALS_MAX = 4
-"""The maximum number of attempts at a renewal while etcd's leader keeps changing."""
+"""The maximum number of attempts to renew a lease while etcd's leader keeps changing."""
 RENEWAL_SECONDS_MIN = 0.5
-"""The minimum timeout of one renewal attempt, in seconds.  It is normally a fifth of the TTL."""
+"""A renewal attempt times out after a fifth of the TTL, but no sooner than this many seconds."""
 
 
 @define(eq=False)
 class Leases:
-    """Lease operations.  All methods are safe to retry, and raise Refusal and UringError."""
+    """Lease operations.  All methods are safe to retry.
+
+    They raise Refusal if etcd rejects a request, and UringError if etcd cannot serve it.
+    """
 
     _cluster: Cluster
     _reads: Reads
     _known: dict[int, int] = field(factory=dict, init=False)
-    """Cached TTLs, in milliseconds, of leases known not to belong to another program."""
+    """The TTL in milliseconds of each lease that is known to be uring's, cached by lease ID."""
 
     async def grant(self, command: Grant) -> Lease:
-        # Choose the ID here, because etcd generates 63-bit IDs, which JavaScript clients would
-        # round.
+        # Choose the ID here instead of letting etcd choose.  etcd's 63-bit IDs would lose precision
+        # as numbers in JavaScript clients.
         lease = command.id or new_lease_id(os.urandom)
         seconds = -(-command.ttl_ms // 1000)
         request = m.LeaseGrantRequest(seconds, signed(lease))
@@ -77,9 +83,12 @@ class Leases:
         """Renew a lease, and verify that the member that renewed it was really etcd's leader.
 
         Renewals do not go through etcd's log.  Before etcd 3.4.31 and 3.5.13, a leader that was
-        paused or partitioned still confirms them, while the other members let the lease expire.  A
-        linearizable read in the same term rules that out.  The read also makes a lagging leader
-        apply the grant, so a lease is reported as missing only after a second attempt.
+        paused or partitioned still confirms renewals, while the other members let the lease expire.
+        To rule that out, each renewal is followed by a linearizable read, which must report the
+        same term.
+
+        A lagging leader may not know a new lease yet.  The read makes that leader apply the grant,
+        so a lease is reported as missing only if a second attempt also fails to find it.
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         cluster = self._cluster
@@ -123,8 +132,8 @@ class Leases:
 
     async def read(self, lease: int) -> tuple[Lease, list[bytes]]:
         """Return a lease and the names of its keys."""
-        # Etcd reads leases from the member's memory, which may lag, so do a linearizable read
-        # first.
+        # etcd looks up leases in the member's memory, which may be out of date.  A linearizable
+        # read first makes the member catch up.
         await self._cluster.catch_up()
         return await self._read(lease)
 
@@ -182,8 +191,8 @@ class Leases:
             if not refusal.says(errors.PERMISSION_DENIED, errors.LEASE_NOT_FOUND):
                 raise
             return missing
-        # Check the granted TTL.  The remaining TTL is rounded down, so it is 0 during a live
-        # lease's last second.
+        # Use the granted TTL to detect a missing lease.  The remaining TTL is unsuitable, because
+        # it is rounded down to 0 during a live lease's last second.
         if found.grantedTTL <= 0 or is_marker_lease(lease) or not all(map(names.owns, found.keys)):
             return missing
         alive = Lease(lease, found.grantedTTL * 1000, True)
@@ -191,7 +200,8 @@ class Leases:
 
     def _remember(self, lease: Lease) -> Lease:
         if len(self._known) >= KNOWN_MAX:
-            # Most cached leases have expired by now, and the others are read again when needed.
+            # Clearing the whole cache is fine: most of its leases have expired by now, and the live
+            # leases are read again when needed.
             self._known.clear()
         self._known[lease.id] = lease.ttl_ms
         return lease

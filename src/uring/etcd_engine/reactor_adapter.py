@@ -71,8 +71,8 @@ class _Clock:
     def callLater(self, seconds: float, function: Any, *arguments: Any) -> _DelayedCall:
         call = _DelayedCall(partial(function, *arguments))
         host = self._host
-        # Schedule nothing if the loop is gone.  After a fork or the loop's shutdown, the garbage
-        # collector may finalize a request, whose cleanup then calls this method.
+        # Schedule nothing if the event loop is gone, after a fork or a shutdown.  This method can
+        # still be called then, when the garbage collector finalizes a pending request.
         if not host.has_ended(self._loop) and host.current_loop() is self._loop:
             call.timer = host.call_later(seconds, call)
         return call

@@ -22,14 +22,20 @@ from uring.etcd_engine.grpc.errors import Refusal
 from uring.etcd_engine.health import Health
 
 PAGED_ATTEMPTS = 5
-"""The maximum number of attempts at a paged read, if etcd compacts its revision between pages."""
+"""The maximum number of attempts at a paged read.
+
+An attempt fails if etcd compacts the revision being read between two pages.
+"""
 _THROUGH_THE_LOG = (DeleteRange(AUTH + b"\0"),)
-"""A no-op delete of a key that never exists.  It makes etcd treat a transaction as a write."""
+"""A no-op delete of a key that never exists.  Adding it makes etcd treat a read as a write."""
 
 
 @define(eq=False)
 class Reads:
-    """Read operations.  All methods raise Refusal and UringError."""
+    """Read operations.
+
+    All methods raise Refusal if etcd rejects a request, and UringError if etcd cannot serve it.
+    """
 
     _cluster: Cluster
     health: Health
@@ -63,8 +69,8 @@ class Reads:
             return await self._part(query, permit)
         revision = cluster.note(response)
         if is_stale and revision < known:
-            # This member lags behind a revision that this process has already seen.  Stale reads
-            # must not go back in time, as on a uring node, so retry with a linearizable read.
+            # This etcd member lags behind a revision that this process has already seen.  Even
+            # stale reads must never go back in time, so retry with a linearizable read.
             return await self._part(query, permit)
         await self._check(permit, revision)
         return cluster.names.range_result(query, response, revision)
@@ -93,7 +99,7 @@ class Reads:
         return cluster.names.txn_result(txn, response, revision)
 
     def _harmless(self, request: m.TxnRequest) -> m.TxnRequest:
-        """Add a no-op write to a read-only transaction if the member may otherwise crash.
+        """Add a no-op write to a read-only transaction, if needed to work around an etcd bug.
 
         etcd 3.5.0 to 3.5.4 panic if a client disconnects during a read-only transaction.
         """
@@ -103,22 +109,29 @@ class Reads:
         return replace(request, failure=request.failure + write)
 
     async def holds(self, compare: Compare, permit: Permit) -> TxnResult | None:
-        """Evaluate a comparison of a key's create revision with a read, instead of a write.
+        """Evaluate ``compare``, which tests a key's create revision, with a read instead of a
+        write.
 
-        Return a successful, empty transaction result if the comparison holds, and otherwise None.
+        If the comparison holds, return a successful transaction result without operations.
+        Otherwise return None.
         """
         found = await self._part(Range(compare.key, keys_only=True), permit)
         created = found.items[0].create_revision if found.items else 0
         return TxnResult(found.revision, True, ()) if created == compare.operand else None
 
     async def _check(self, permit: Permit | None, revision: int) -> None:
-        """Raise UringError if the access tokens at ``revision`` or later forbid the requests."""
+        """Check a read's permissions against access tokens that are at least as new as
+        ``revision``.
+
+        Raise UringError if the tokens forbid the read.
+        """
         if permit is None or permit.check is None:
             return
         cluster = self._cluster
         if cluster.tokens_valid_at < revision:
             await cluster.read_tokens(is_stale=True)
-        # The stale read went to another member that lags, so do a linearizable read.
+        # If the tokens are still too old, the stale read went to a lagging member.  Read them
+        # again, with a linearizable read.
         if cluster.tokens_valid_at < revision:
             await cluster.catch_up()
         permit.renew()
@@ -127,11 +140,12 @@ class Reads:
 # -- paging: etcd cannot limit the size of a range, nor list folders -------------------------------
 
 FIRST_KEYS, PAGE_KEYS = 16, 250
-"""The number of keys in the first request of a paged read, and the maximum in later requests."""
+"""The number of keys that a paged read requests first, and the most that it requests later."""
 PAGE_BYTES = 1 << 20
-"""The target size of each later response in a paged read, estimated from the previous one.
+"""The target size of one response in a paged read, in bytes.
 
-etcd can limit only the number of keys, and a response with many large values would time out.
+A response with many large values would time out, but etcd can limit only the number of keys.  That
+number is therefore estimated from the sizes in the previous response.
 """
 
 ReadPart: TypeAlias = Callable[[Range], Awaitable[RangeResult]]

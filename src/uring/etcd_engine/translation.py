@@ -18,7 +18,11 @@ from uring.core.keyspace.commands import KEEP_LEASE, Op, OpResult, Range, Txn
 from uring.core.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record
 
 _SPACES = {CLIENT: b"kv/", b"l": b"kv0", SYSTEM: b"system/", b"t": b"system0"}
-"""Maps a name's first byte to its folder in etcd.  "l" and "t" occur only as the ends of ranges."""
+"""Maps the first byte of a uring name to its key prefix in etcd.
+
+"l" and "t" are the bytes that follow CLIENT and SYSTEM.  They occur only in a range's exclusive
+end.
+"""
 _RESULTS: dict[str, Any] = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 _OPERANDS = {
     "version": "version",
@@ -48,7 +52,8 @@ class Translation:
     def owns(self, key: bytes) -> bool:
         """Return whether an etcd key is in one of uring's namespaces.
 
-        Checking the prefix alone is not enough, because another program's prefix may start with it.
+        Checking only ``self.prefix`` is not enough, because another program may use a longer prefix
+        that starts with uring's.
         """
         return key.startswith((self.key(CLIENT), self.key(SYSTEM)))
 

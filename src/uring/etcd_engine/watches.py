@@ -1,4 +1,4 @@
-"""Watches on etcd.  Each uses its own stream, and resumes on another member if that breaks."""
+"""Watches on etcd.  Each watch has its own gRPC stream, and reconnects if the stream breaks."""
 
 from __future__ import annotations
 
@@ -31,17 +31,17 @@ from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 PAUSE_SECONDS = 0.05
 PAUSE_SECONDS_MAX = 1.0
 PROGRESS_REPORTS = 3
-"""The number of consecutive progress notifications needed before the oldest one is trusted.
+"""A progress notification is trusted only once this many have arrived with no event in between.
 
 Before 3.4.25 and 3.5.8, etcd responds to a progress request immediately, even if earlier events
-have not reached the stream yet.  Those events arrive within a tenth of a second, and progress is
-requested only once per tick.
+have not reached the stream yet.  Those events arrive within a tenth of a second.  Progress is
+requested only once per tick, so they have arrived by the time of the later notifications.
 """
 HOLDER_DELAY_SECONDS = 0.02
-"""The delay, in seconds, before a lock holder's watch on its own key is sent to etcd.
+"""How long to delay a lock holder's watch on its own key before sending it to etcd, in seconds.
 
-Many locks are released sooner, which saves the watch.  It has a start revision, so it misses
-nothing.
+Many locks are released within this time, and their watches are then never sent.  The delay loses no
+events, because the watch has a start revision.
 """
 _PROGRESS_REQUEST = encode(m.WatchRequest(progress_request=m.Empty()))
 
@@ -54,7 +54,10 @@ class _Compacted(Exception):
 
 
 class _Behind(Exception):
-    """The start revision is already in the past, so the watch must restart one earlier."""
+    """The watch's start revision turned out to be in the past.
+
+    The stream must be reopened one revision earlier, to work around an etcd bug (see ``_receive``).
+    """
 
 
 @define(eq=False)
@@ -73,16 +76,16 @@ class EtcdWatch:
     """Notified when a client that was not keeping up resumes reading."""
     _is_subscribed: bool = field(default=False, init=False)
     _compacted: int = field(default=0, init=False)
-    """The first revision that etcd still has, if the client has missed changes, and otherwise 0."""
+    """If the client has missed changes, the first revision that etcd still has.  Otherwise 0."""
     _start: int = field(default=0, init=False)
     """The start revision that was sent to etcd for the current stream."""
     _first: int = field(default=0, init=False)
-    """The first revision to deliver to the client.  It may be one later than ``_start``."""
+    """The first revision to deliver to the client: ``_start``, or the revision after it."""
     _reports: deque[int] = field(factory=lambda: deque(maxlen=PROGRESS_REPORTS), init=False)
     _may_ask: bool = field(default=False, init=False)
     """Whether etcd has confirmed the watch, so that progress can be requested."""
     _reached_at: float = field(init=False)
-    """When the watch was created, or when it was last known not to be ahead of etcd's revision."""
+    """The last time at which the watch was not waiting for etcd to reach its start revision."""
 
     def __attrs_post_init__(self) -> None:
         self._readable = Condition(self._runtime)
@@ -129,13 +132,15 @@ class EtcdWatch:
     def tick(self) -> None:
         """Advance an idle watch to etcd's current revision, and send progress to the client.
 
-        A watch that stayed at the revision of its last event could not resume after a compaction.
+        Otherwise the watch would stay at its last event's revision, and could not resume once etcd
+        has compacted that revision.
         """
         subscription = self.subscription
         revision = self._cluster.header.revision
         now = self._runtime.seconds()
         every = self.watch.progress
-        # The watch starts at a future revision.  Time out, because etcd itself would wait forever.
+        # If the watch starts at a future revision, wait only for a limited time.  etcd itself would
+        # wait forever.
         if subscription.next > revision + 1:
             if now - self._reached_at > WAIT_SECONDS:
                 self.end(Unavailable(f"etcd has not reached revision {subscription.next} yet"))
@@ -153,7 +158,7 @@ class EtcdWatch:
             self._call(self.sink.progress, min(subscription.next - 1, revision))
 
     def _call(self, method: Callable[..., None], *arguments: Any) -> None:
-        """Call a method of the sink.  An exception from it ends only this watch."""
+        """Call a method of the sink.  If the method raises an exception, end only this watch."""
         try:
             method(*arguments)
         except Exception:
@@ -202,15 +207,15 @@ class EtcdWatch:
         """Deliver changes to the client until the stream ends, then raise the reason."""
         cluster = self._cluster
         prefix = self.watch.prefix
-        # A watch without a prefix is for events of uring's own nodes.  There are none with etcd, so
-        # wait forever.
+        # A watch without a prefix subscribes to the events of uring's Raft nodes.  With etcd there
+        # are no such nodes, so wait forever.
         if not prefix:
             self.subscription.next = cluster.header.revision + 1
             self._subscribed(cluster.header.revision)
             await Deferred()
-        # etcd accepts a watch that starts exactly at the compacted revision, but releases before
-        # 3.4.36 and 3.5.18 omit that revision's deletions.  A watch that starts in the past
-        # therefore requests one earlier revision, so that etcd reports the compaction instead.
+        # If the watch starts in the past, ask etcd for one extra, earlier revision.  Before 3.4.36
+        # and 3.5.18, etcd silently omits deletions from a watch that starts exactly at the
+        # compacted revision.  With the earlier start, etcd reports the compaction instead.
         self._first = self._start = self.subscription.next
         if 1 < self._first <= cluster.header.revision:
             self._start -= 1
@@ -239,8 +244,8 @@ class EtcdWatch:
             forget_token()
         if is_denied:
             # Older etcd releases also report "permission denied" for a watch whose auth token has
-            # expired.  A read distinguishes the cases: it raises Refusal only if the user lacks the
-            # permission.
+            # expired.  Try a read to tell the two cases apart: the read raises Refusal only if the
+            # user really lacks the permission.
             await self._reads.range(Range(prefix, after(prefix), 1, keys_only=True))
         raise problem
 
@@ -250,7 +255,10 @@ class EtcdWatch:
             stream[0].cancel(stream[1])
 
     def _take(self, response: m.WatchResponse, known: int) -> None:
-        """Handle one watch response.  ``known`` was the newest revision when the stream started."""
+        """Handle one watch response.
+
+        ``known`` is the newest revision that this process had seen when the stream started.
+        """
         if response.compact_revision:
             raise _Compacted(response.compact_revision)
         if response.canceled:
@@ -260,7 +268,8 @@ class EtcdWatch:
         if response.created:
             if 1 < self._first == self._start <= revision:
                 raise _Behind
-            # This member may lag behind a revision that this process has already seen.
+            # Use the newer revision, because this etcd member may lag behind what this process has
+            # already seen.
             revision = max(revision, known)
             self._first = subscription.next = self._first or revision + 1
             self._may_ask = True
@@ -278,8 +287,8 @@ class EtcdWatch:
         changes = [self._change(it) for it in events if it.kv and it.kv.mod_revision >= self._first]
         if not changes:
             return
-        # A premature progress notification has moved the watch past these events.  Treat them as
-        # missed, as after a compaction.
+        # If these events are older than the watch's position, a premature progress notification has
+        # moved the watch past them.  Treat the events as missed, as after a compaction.
         if changes[0].revision < subscription.next:
             raise _Compacted(subscription.next)
         if self.sink.on_events(list(notifications(changes))) is not False:
@@ -293,7 +302,7 @@ class EtcdWatch:
         item = event.kv or m.KeyValue()
         names = self._cluster.names
         is_creation = event.type == "PUT" and item.create_revision == item.mod_revision
-        # The previous value is missing, so etcd has just compacted it.
+        # An update or deletion lacks its previous value only if etcd has just compacted that value.
         if event.prev_kv is None and not is_creation:
             raise _Compacted(item.mod_revision + 1)
         old = b"" if event.prev_kv is None else names.item(event.prev_kv).record

@@ -2,6 +2,9 @@
 
 If the tokens have changed since the request was authorized, the transaction has no effect.  The
 request is then checked against the new tokens, and retried.
+
+A write with an idempotency key also stores a marker key, by which a retry is recognized (see
+``idempotency.py``).
 """
 
 from __future__ import annotations
@@ -45,9 +48,13 @@ _NO_ROOM = (
     "the key"
 )
 CHANGES_MAX = 64
-"""The maximum writes per batch.  etcd allows 128 operations, and each write may need a marker."""
+"""The maximum number of writes per batch.
+
+etcd allows 128 operations per transaction, and each write may need a second operation to store its
+idempotency marker.
+"""
 BYTES_MAX = 1 << 20
-"""The maximum bytes of keys and values per batch, which keeps it below etcd's 1.5 MiB limit."""
+"""The maximum size of a batch's keys and values in bytes, safely below etcd's 1.5 MiB limit."""
 T = TypeVar("T")
 
 
@@ -57,7 +64,10 @@ class Repeated(Exception):
 
 @define(eq=False)
 class Writes:
-    """Write operations.  All methods raise Refusal and UringError."""
+    """Write operations.
+
+    All methods raise Refusal if etcd rejects a request, and UringError if etcd cannot serve it.
+    """
 
     _cluster: Cluster
     _reads: Reads
@@ -67,7 +77,7 @@ class Writes:
     async def apply(self, commands: Sequence[Any], permit: Permit) -> Sequence[Any]:
         """Apply one command, or a batch of writes to different keys, and return the results.
 
-        For a batch, this may raise Repeated.
+        Raise Repeated if some of a batch's writes may already have been applied.
         """
         first = commands[0]
         if not isinstance(first, Once):
@@ -83,18 +93,19 @@ class Writes:
                 if refusal.says(errors.LEASE_NOT_FOUND) and await self._leases.drop_if_ended(lease):
                     continue
                 if refusal.says(errors.LEASE_NOT_FOUND, errors.KEY_NOT_FOUND):
-                    # Etcd checks leases and keys only after the comparisons have passed.  So no
-                    # marker existed, and no earlier attempt was applied.
+                    # This request has certainly not been applied before.  etcd reports these errors
+                    # only after the comparisons have passed, so no idempotency marker existed.
                     raise
                 return await self._after_refusal(refusal, ops, markers)
 
     async def _after_refusal(
         self, refusal: Refusal, ops: Sequence[Op], markers: Sequence[Marker]
     ) -> Sequence[Any]:
-        """Check the marker of a request that etcd refused before evaluating its comparisons.
+        """Find out from its idempotency marker whether a refused request was applied after all.
 
-        The request may have been applied all the same: either by an earlier attempt, or because
-        etcd applies the write that exceeds its quota, but reports an error for it.
+        An earlier attempt may have applied the request.  etcd also applies the write that exceeds
+        its quota, although it reports an error for that write.  Return the request's result if the
+        marker exists, and otherwise raise an error.
         """
         if len(ops) > 1:
             raise Repeated
@@ -141,8 +152,8 @@ class Writes:
         if cluster.access.revision == checked_at and not _changes(txn, SYSTEM):
             cluster.tokens_valid_at = max(cluster.tokens_valid_at, revision)
         elif _changes(txn, AUTH):
-            # This write changed the tokens, so reload them now.  Otherwise, after the first token
-            # is created, the next request that uses it would be treated as having no token.
+            # This write changed the access tokens, so reload them now.  Otherwise, right after the
+            # first token is created, a request that uses the token would be treated as having none.
             with suppress(UringError):
                 await cluster.catch_up()
         if is_nested:
@@ -151,7 +162,11 @@ class Writes:
         return (result,) if txn is first else result.results
 
     async def _send(self, request: m.TxnRequest, has_markers: bool) -> m.TxnResponse:
-        """Send a transaction.  If it has no markers, a Refusal guarantees that it had no effect."""
+        """Send a transaction to etcd.
+
+        If the transaction stores no idempotency markers, it is never retried when its outcome is
+        unknown, and a Refusal guarantees that it had no effect.
+        """
         cluster = self._cluster
         before = cluster.header.revision
         try:
@@ -173,9 +188,11 @@ class Writes:
     def _guarded(
         self, request: m.TxnRequest, is_nested: bool, checked_at: int, markers: Sequence[Marker]
     ) -> m.TxnRequest:
-        """Wrap ``request`` so that it runs only if the tokens are unchanged and no marker exists.
+        """Wrap ``request`` in a transaction that checks the access tokens and idempotency markers.
 
-        Otherwise the transaction reads the tokens and the markers.
+        ``request`` runs only if the tokens are unchanged and none of the markers exists.  Otherwise
+        the transaction reads the tokens and the markers, so that the caller can see which check
+        failed.
         """
         names = self._cluster.names
         compares = [names.compare(Compare(AUTH, "mod", "=", checked_at))]
@@ -188,7 +205,7 @@ class Writes:
 
 
 def _marked(request: m.TxnRequest, markers: Sequence[Marker], lease: int) -> m.TxnRequest:
-    """Extend ``request`` to also store the markers, which record the branch that is taken."""
+    """Extend ``request`` to store idempotency markers, which record the branch that it takes."""
     success = (*request.success, *(each.store(True, lease) for each in markers))
     failure = request.failure
     if request.compare:
@@ -226,8 +243,8 @@ def _size(command: Command) -> int:
 def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
     """Group ``commands`` in order, combining writes to different keys into one transaction.
 
-    The keys in a batch share a revision, so keys whose creation order matters must not be batched.
-    Lock keys are excluded because they have a lease.
+    All keys in a batch get the same revision, which would lose the creation order that lock keys
+    depend on.  Lock keys always have a lease, and puts with a lease are never batched.
     """
     batch: dict[bytes, Command] = {}
     left = BYTES_MAX
@@ -238,8 +255,8 @@ def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
         key = change.key if isinstance(change, Put | DeleteRange) else b""
         left -= size
         is_full = len(batch) == CHANGES_MAX or left < 0
-        # Do not mix writes with and without markers.  A batch can be retried after a lost response
-        # only if all of its writes have markers.
+        # Do not mix writes with and without idempotency markers.  After a lost response, a batch
+        # can be retried only if all of its writes have markers.
         fits = size and key not in batch and has_markers == (change is not command)
         has_markers = change is not command
         if batch and (is_full or not fits):
@@ -256,13 +273,13 @@ def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
 
 @define
 class Ordering:
-    """Keeps writes in order.  Each is a separate etcd call, and could overtake an earlier one."""
+    """Runs related writes one at a time, because concurrent etcd calls can overtake each other."""
 
     _clock: Any
     _locks: WeakValueDictionary[object, DeferredLock] = field(
         factory=WeakValueDictionary, init=False
     )
-    """A lock for each key, lease and client.  It exists only while a write holds or awaits it."""
+    """A lock per key, lease and client.  A lock exists only while a write holds or awaits it."""
 
     async def run(
         self, commands: Sequence[Command], client: object, work: Callable[[], Awaitable[T]]
@@ -290,9 +307,9 @@ class Ordering:
 
 
 def _names(command: Command) -> list[bytes]:
-    """Return the lock names for ``command``: its keys, or its lease ID in decimal.
+    """Return the names of the locks that ``command`` needs: its keys, or its lease ID in decimal.
 
-    The two cannot collide, because a key's name never starts with a digit.
+    A lease ID cannot collide with a key, because a key's name never starts with a digit.
     """
     if isinstance(command, Revoke):
         return [b"%d" % command.lease]

@@ -24,9 +24,15 @@ ATTEMPT_SECONDS = 2.0
 PAUSE_SECONDS = 0.05
 PAUSE_SECONDS_MAX = 0.4
 LOGINS_MAX = 3
-"""The maximum number of logins per attempt.  A lagging member may reject even a new token."""
+"""The maximum number of logins during one attempt at a call.
+
+Several may be needed, because a lagging member can reject even a new auth token.
+"""
 REFUSED_LOGIN_SECONDS = 1.0
-"""The seconds to wait before retrying a rejected password.  Each check costs etcd about 0.1 s."""
+"""How long to wait before retrying a rejected password, in seconds.
+
+The wait protects etcd, which spends about 0.1 s on every password check.
+"""
 _HOW_TO_LOG_IN = (
     "name a user and the file of its password: etcd://NAME@HOST:PORT?password-file=FILE"
 )
@@ -35,8 +41,8 @@ _HOW_TO_LOG_IN = (
 class Channel:
     """A client for a whole etcd cluster, which uses one member at a time and fails over.
 
-    The constructor raises ValueError if a file named in the address is unusable.  If
-    ``wait_for_ready`` is False, a call fails immediately when no member accepts connections.
+    The constructor raises ValueError if a certificate or password file in the address is unusable.
+    If ``wait_for_ready`` is False, a call fails immediately when no member accepts connections.
     """
 
     def __init__(
@@ -74,7 +80,7 @@ class Channel:
         return self.endpoints[self._current :] + self.endpoints[: self._current]
 
     def no_answer(self) -> Unreachable:
-        """Return the error for a caller that has timed out, describing each member's state."""
+        """Return an Unreachable error that says, for each member, why it has not responded."""
         reasons = []
         for endpoint in self.endpoints:
             opening = self._openings.get(endpoint)
@@ -130,14 +136,15 @@ class Channel:
                     failures[endpoint] = failure
                 except Unreachable as failure:
                     failures[endpoint] = failure
-                # The login has failed, or the channel is closed.  Another member would not help.
+                # The login has failed, or the channel is closed, so do not try another member.
                 except Unavailable as failure:
                     raise _in_doubt(failure) if is_in_doubt else failure from None
                 if moves == self._moves:
                     self._move_on()
                 if (is_in_doubt and not repeatable) or seconds() >= deadline:
                     raise _summary(failures, is_in_doubt)
-                # The attempt timed out.  All members may be slow, so give the next one more time.
+                # If the attempt timed out, give the next attempt more time, because all members may
+                # be slow.
                 if seconds() - began >= limit:
                     attempt_seconds *= 2
             if deadline - seconds() <= pause or not self._is_worth_another_round(failures):
@@ -146,7 +153,10 @@ class Channel:
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
 
     async def call_at(self, endpoint: str, method: Method[R], request: Message) -> R:
-        """Send ``request`` to one member, without failover.  Raises Refusal and Unavailable."""
+        """Send ``request`` to one member, without failover.
+
+        Raise Refusal if etcd rejects the call, and Unavailable if the member cannot serve it.
+        """
         try:
             return await self._attempt(endpoint, method, encode(request), ATTEMPT_SECONDS, True)
         except CallFailed as failure:
@@ -156,10 +166,11 @@ class Channel:
     async def open_stream(
         self, method: Method[Any], request: Message, call: Call
     ) -> tuple[Connection, Callable[[], None]]:
-        """Start a long-lived streaming call on the current endpoint.  Raises Unavailable.
+        """Start a long-lived streaming call on the current endpoint.
 
-        Return its connection, and a function that discards the auth token, to be called if etcd
-        rejects it.  The call is aborted when the channel fails over to another member.
+        Return the call's connection, and a function to call if etcd rejects the auth token.  That
+        function discards the token.  Raise Unavailable if connecting or logging in fails.  The call
+        is aborted when the channel fails over to another member.
         """
         token = await self._valid_token(ATTEMPT_SECONDS)
         endpoint = self.endpoint
@@ -178,8 +189,8 @@ class Channel:
         self._current = (self._current + 1) % len(self.endpoints)
         self._moves += 1
         if not self._current:
-            # Every endpoint has been tried.  A host name may resolve to several members, so rotate
-            # to its next address.
+            # Every endpoint has been tried.  A host name may resolve to several members, so use
+            # each name's next IP address in the next round.
             self.dialer.network.rotate()
         for connection in list(self._connections[left]):
             if len(self.endpoints) == 1:
@@ -189,7 +200,10 @@ class Channel:
     async def _attempt(
         self, endpoint: str, method: Method[R], data: bytes, limit: float, can_move: bool
     ) -> R:
-        """Call one member, logging in again if needed.  Raises CallFailed and Unavailable."""
+        """Call one member, logging in again if needed.
+
+        Raise CallFailed if the call fails, and Unavailable if connecting or logging in fails.
+        """
         for _ in range(LOGINS_MAX):
             token = "" if method is AUTHENTICATE else self._token
             if token is None:
@@ -200,8 +214,8 @@ class Channel:
             )
             if failure is None:
                 return _response(method, messages)
-            # Without a token, etcd uses the client certificate's Common Name as the user.  In that
-            # case, "permission denied" can also mean that a login is needed.
+            # A "permission denied" error can also mean that a login is needed.  If a call has no
+            # auth token, etcd treats the client certificate's Common Name as the user.
             is_anonymous = self._login is not None and not token and method is not AUTHENTICATE
             is_denied = is_anonymous and errors.PERMISSION_DENIED in str(failure)
             if failure.kind is not Kind.NEEDS_LOGIN and not is_denied:
@@ -249,7 +263,7 @@ class Channel:
     async def _connect(self, endpoint: str, limit: float) -> Connection:
         """Return a connection that can take another call, opening one if needed.
 
-        Raises Unavailable.
+        Raise Unavailable if no connection is ready within ``limit`` seconds.
         """
         deadline = self._runtime.seconds() + limit
         while (connection := self._usable(endpoint)) is None:
@@ -258,8 +272,7 @@ class Channel:
             if opening is None or opening.is_done:
                 opening = self._openings[endpoint] = self._runtime.start(self._open(endpoint))
             left = deadline - self._runtime.seconds()
-            # If this call times out, the connection attempt continues for the benefit of other
-            # calls.
+            # A timeout here does not cancel the connection attempt, which other calls may share.
             if left <= 0 or not await opening.wait(left):
                 raise Unreachable(f"{endpoint} (no answer)")
             self._require_success(opening)
@@ -278,7 +291,8 @@ class Channel:
     def _require_success(self, task: Task[None]) -> None:
         self._require_open()
         if isinstance(task.error, UringError):
-            # Several callers share the task, so raise a copy to give each its own traceback.
+            # Several callers share the task, so raise a copy of its error to give each caller a
+            # separate traceback.
             raise copy(task.error)
         task.result()
 
@@ -289,7 +303,10 @@ class Channel:
             self._token = None
 
     async def _valid_token(self, limit: float) -> str:
-        """Return the auth token.  Concurrent callers share one login.  Raises Unavailable."""
+        """Return the etcd auth token, logging in if needed.  Concurrent callers share one login.
+
+        Raise Unavailable if the login fails, or takes too long.
+        """
         while self._token is None:
             self._require_open()
             task = self._logging_in
@@ -332,7 +349,8 @@ def _summary(failures: dict[str, Exception], is_in_doubt: bool) -> UringError:
     """Combine the members' failures into one error, for a call that none of them served."""
     found = failures.values()
     if not is_in_doubt and (logins := list(filter(is_about_etcd, found))):
-        # The login has already tried every member, so its error describes all of them.
+        # A login has already tried every member and failed, so reuse its error, which describes all
+        # of them.
         return Unreachable(str(logins[-1]))
     reasons = ", ".join(
         f"{endpoint} ({failure})" if isinstance(failure, CallFailed) else str(failure)

@@ -21,12 +21,12 @@ from uring.utils.runtime.tls_contexts import renewable_context
 from uring.utils.runtime.tls_stream import TlsStream
 
 CHECK_SECONDS = 0.1
-"""How often call deadlines are checked, in seconds.  A timer for each call would be too slow."""
+"""How often one timer checks all calls' deadlines, in seconds.  Per-call timers cost too much."""
 BUSY_SECONDS, BUSY_SECONDS_MAX = 0.5, 30.0
-"""For BUSY_SECONDS after a large frame arrives, calls do not time out.
+"""Calls do not time out for BUSY_SECONDS after a large frame has arrived.
 
-Their responses may be queued behind a large message.  This extends a call's deadline by at most
-BUSY_SECONDS_MAX.
+The reason is that their responses may be queued behind a large message.  A call's deadline is
+extended by at most BUSY_SECONDS_MAX in total.
 """
 _FIRST_WINDOW = 65_535
 _LARGE_BYTES = h2.FRAME_BYTES // 2
@@ -57,9 +57,10 @@ class Dialer:
     async def connect(
         self, endpoint: str, receiver: Receiver, timeout: float, protocol: str = "http/1.1"
     ) -> Stream:
-        """Open a connection, offering ``protocol`` through ALPN.  Raises Unreachable.
+        """Open a connection, offering ``protocol`` through ALPN.
 
-        If the TLS handshake fails, ``receiver.connection_lost`` is called with an SSLError.
+        Raise Unreachable if connecting fails.  If the TLS handshake fails afterwards,
+        ``receiver.connection_lost`` is called with an SSLError.
         """
         if not endpoint.startswith(SECURE):
             return await self.network.connect(endpoint, receiver, timeout)
@@ -78,7 +79,11 @@ class Dialer:
 
 @lru_cache(maxsize=256)
 def _header_block(endpoint: str, method: str, token: str) -> bytes:
-    """Return a call's HPACK-encoded headers.  They avoid the dynamic table, to be cacheable."""
+    """Return a call's HPACK-encoded headers.
+
+    The encoding does not use HPACK's dynamic table, so it can be cached and reused on any
+    connection.
+    """
     headers = {
         ":method": "POST",
         ":scheme": "https" if endpoint.startswith(SECURE) else "http",
@@ -98,8 +103,8 @@ def _header_block(endpoint: str, method: str, token: str) -> bytes:
 class Call:
     """One gRPC call, which is one HTTP/2 stream.
 
-    ``on_end`` is called with the failure, or with None on success.  It is not called after
-    :meth:`Connection.cancel`.
+    When the call ends, ``on_end`` receives the failure, or None on success.  ``on_end`` is not
+    called after :meth:`Connection.cancel`.
     """
 
     def __init__(
@@ -115,7 +120,7 @@ class Call:
         self.can_move = can_move
         """Whether the call can safely be abandoned and retried on another member."""
         self.is_paused = False
-        """Whether received messages are buffered until :meth:`Connection.resume` is called."""
+        """If True, received messages are buffered until :meth:`Connection.resume` is called."""
         self.number = 0
         self.window = 0
         self.unsent = memoryview(b"")
@@ -159,8 +164,8 @@ class Connection:
     async def open(self, dialer: Dialer, timeout: float) -> None:
         """Connect, and wait for the server's SETTINGS frame, which shows that it speaks HTTP/2.
 
-        Raises Unreachable.  No call is sent until then, so a failure never leaves a call's outcome
-        unknown.
+        Raise Unreachable if connecting fails, or if the frame does not arrive in time.  No call is
+        sent before the frame arrives, so such a failure never leaves a call's outcome unknown.
         """
         # Set this before connecting, because connection_lost() may be called immediately.
         self.is_connected = True
@@ -314,7 +319,7 @@ class Connection:
             self._window -= size
 
     def _send_later(self, data: bytes) -> None:
-        """Queue a frame for the next write, as a separate write would cost as much as a call."""
+        """Queue a frame to go out with the next write, because a separate write is expensive."""
         self._unsent.append(data)
         self._check_soon()
 
@@ -400,7 +405,8 @@ class Connection:
     def _go_away(self, last: int) -> None:
         """Handle GOAWAY: the member is shutting down, and has not started streams after ``last``.
 
-        It waits for open watches before it exits, so move those to another member.
+        The member does not exit while watches are open, so abort the calls that can move to another
+        member.
         """
         self.retire()
         for call in [each for each in self._calls.values() if each.number > last]:

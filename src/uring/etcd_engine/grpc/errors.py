@@ -30,10 +30,10 @@ LEASE_NOT_FOUND = "lease not found"
 LEASE_EXISTS = "lease already exists"
 KEY_NOT_FOUND = "key not found"
 NO_SPACE = "database space exceeded"
-"""The only etcd error that rejects a call which may still have taken effect.
+"""etcd's error message for an exceeded quota.
 
-When etcd exceeds its quota, it applies the writes that are already in its log, yet responds to them
-with this error.
+Unlike etcd's other rejections, this error does not prove that the call had no effect.  etcd still
+applies the writes that are already in its log, but responds to them with this error.
 """
 TOO_LARGE = ("too many operations", "request is too large", "message larger than max")
 

@@ -59,7 +59,7 @@ class Health(Struct, frozen=True):
     The field keeps its old name ("feature level") because peers and clients rely on it.
     """
     wall_time: float = 0.0
-    """The node's wall-clock time, as a Unix timestamp.  It is used only for log messages."""
+    """The node's clock as a Unix timestamp.  Clients use it to compute the cluster's time."""
     commands: int = 0
     """The number of applied commands, from the clients of all nodes."""
     commits: int = 0
