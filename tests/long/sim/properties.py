@@ -298,7 +298,7 @@ class Properties:
         return "" if conf.voters else "nobody"
 
     def _has_its_disk(self, life: Life, voter: int) -> bool:
-        """Return whether ``voter`` has the disk recorded for it in the log, as ``life`` knows it."""
+        """Return whether ``voter`` has the disk that the log records, as ``life`` knows it."""
         member = life.node.context.members.get(voter)
         return member is None or member.instance == self.world.hosts[voter].instance
 
