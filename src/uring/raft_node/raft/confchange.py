@@ -50,14 +50,21 @@ class Configuration:
         )
 
     def vote_result(self, votes: Mapping[int, bool]) -> VoteResult:
-        """Tally ``votes``.  A joint vote is won if both halves are won, and lost if either is."""
+        """Tally ``votes`` and return the result.
+
+        In a joint configuration, the vote must be won among both the incoming and the outgoing
+        voters.  Losing among either set loses the vote.
+        """
         results = {vote_result(self.incoming, votes), vote_result(self.outgoing, votes)}
         if len(results) == 1:
             return results.pop()
         return VoteResult.LOST if VoteResult.LOST in results else VoteResult.PENDING
 
     def committed_index(self, acked: Mapping[int, int]) -> int:
-        """Return the highest index acknowledged by a majority (of both halves, if joint)."""
+        """Return the highest index that a majority of the voters has acknowledged.
+
+        A joint configuration needs a majority of both the incoming and the outgoing voters.
+        """
         return min(committed_index(self.incoming, acked), committed_index(self.outgoing, acked))
 
 
@@ -69,9 +76,8 @@ Changed = tuple[Configuration, ProgressMap]
 class Changer:
     """Derives new configurations from the current one, without modifying it.
 
-    All public methods raise :exc:`ConfChangeError` for an invalid change.  Replication to a new
-    member starts by probing at ``last_index``, and the ``max_inflight_*`` limits apply to the new
-    member's window of Appends.
+    All public methods raise :exc:`ConfChangeError` for an invalid change.  ``last_index`` and the
+    ``max_inflight_*`` limits initialize the :class:`Progress` of each new member.
     """
 
     config: Configuration
@@ -81,7 +87,11 @@ class Changer:
     max_inflight_bytes: int
 
     def enter_joint(self, auto_leave: bool, changes: Iterable[ConfChangeSingle]) -> Changed:
-        """Enter a joint configuration of the current voters and the voters after ``changes``."""
+        """Enter a joint configuration.
+
+        The current voters become the outgoing voters.  Applying ``changes`` to them gives the
+        incoming voters.
+        """
         new = self._copy()
         if new.config.is_joint:
             raise ConfChangeError("config is already joint")
@@ -95,7 +105,7 @@ class Changer:
     def leave_joint(self) -> Changed:
         """Leave the joint configuration by dropping the outgoing voters.
 
-        Those in ``learners_next`` stay in the cluster as learners.
+        Outgoing voters that are in ``learners_next`` stay in the cluster as learners.
         """
         new = self._copy()
         config = new.config
@@ -161,8 +171,8 @@ class Changer:
     def _apply(self, changes: Iterable[ConfChangeSingle]) -> None:
         for change in changes:
             if change.node_id == 0:
-                # The application can cancel a step of a committed change by setting its node id to
-                # 0.
+                # The application cancels a step of a committed change by setting the step's node id
+                # to 0, so skip such steps.
                 continue
             if change.kind is ConfChangeKind.ADD_NODE:
                 self._make_voter(change.node_id)

@@ -25,8 +25,8 @@ from uring.raft_node.raft.storage import Compacted, Unavailable
 def checksum(log: RaftLog, index: int) -> int:
     """Return the checksum of the last non-empty entry up to ``index``, or 0 if there is none.
 
-    Empty entries are skipped because they cannot reveal a divergence: two logs that reuse a term
-    have identical empty entries.
+    Empty entries are skipped because they cannot reveal a divergence.  Two empty entries with the
+    same index and term have the same checksum, even if the logs differ before them.
     """
     if index <= log.last_index:
         for position in range(index, log.first_index - 1, -1):
@@ -39,9 +39,9 @@ def checksum(log: RaftLog, index: int) -> int:
 def check_position(log: RaftLog, index: int, term: int) -> None:
     """Raise :exc:`LogDiverged` if the leader's entry contradicts this node's committed entries.
 
-    The leader has an entry with ``term`` at ``index``.  If this node has committed that index, the
-    terms must be equal.  Where there is no entry to compare with, because the index is compacted or
-    not yet committed, check only that terms do not decrease along the log.
+    The leader has an entry with ``term`` at ``index``.  If this node has committed that index, its
+    own entry must have the same term.  If the index is compacted or not yet committed, there is no
+    entry to compare with.  The only check is then that terms do not decrease along the log.
     """
     try:
         ours = log.term(min(index, log.committed))
@@ -90,9 +90,9 @@ def is_disputed(log: RaftLog, message: AppendResponse) -> bool:
 def dispute(state: State, peer: Progress, index: int) -> None:
     """Tell a follower that the entry it committed at ``index`` is not in the leader's log.
 
-    A current follower raises :exc:`LogDiverged` when it receives the message.  A follower running
-    an earlier release does not, and would give the same response to every further Append, so
-    replication to it is paused.
+    The follower raises :exc:`LogDiverged` when it receives the message.  A follower that runs an
+    earlier release keeps running instead, and would send the same response to every further Append.
+    Replication to the follower is paused to avoid that loop.
     """
     peer.paused = True
     state.send(Heartbeat(to=peer.id, from_=state.id, term=state.term, disputed=index))
@@ -101,15 +101,16 @@ def dispute(state: State, peer: Progress, index: int) -> None:
 def check_heartbeat(state: State, message: Heartbeat) -> None:
     """Raise :exc:`LogDiverged` if a heartbeat shows that this node's log has diverged.
 
-    Call this before the node adopts the heartbeat's term, because the check compares the terms.
+    Call this before the node adopts the heartbeat's term, because the check needs the node's
+    previous term.
     """
     if message.disputed:
         raise LogDiverged(
             "5.4.3", f"it has committed entry {message.disputed}, which is not in the leader's log"
         )
-    # A heartbeat's commit index never exceeds what this node has durably acknowledged in the
-    # leader's term.  If it is past the end of the log, or is nonzero although this node has never
-    # been in that term, the disk has lost acknowledged writes.
+    # The leader caps a heartbeat's commit index at what this node has durably acknowledged in the
+    # leader's term.  The index must therefore be within this node's log, and must be 0 if this node
+    # has never been in that term.  Otherwise the disk has lost acknowledged writes.
     if message.commit > (state.log.last_index if message.term == state.term else 0):
         raise lost_entries(state.log.last_index, message.commit, message.from_)
 
@@ -117,7 +118,8 @@ def check_heartbeat(state: State, message: Heartbeat) -> None:
 def lost_entries(last_index: int, index: int, witness: int) -> LogDiverged:
     """Return the error for a node whose log has lost entries that it had acknowledged.
 
-    The log ends at ``last_index``, but node ``witness`` has seen it reach ``index``.
+    The log ends at ``last_index``.  ``witness`` is the id of another node, which knows that the log
+    once reached ``index``.
     """
     return LogDiverged(
         "5.3",

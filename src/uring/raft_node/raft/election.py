@@ -35,8 +35,9 @@ def _become_leader(state: State) -> None:
     own = state.progress[state.id]
     own.become_replicate()
     own.recent_active = True
-    # Only one membership change may be pending at a time, and any existing entry could be one.
-    # Rather than scan the log, refuse new changes until all existing entries are applied.
+    # Only one membership change may be pending at a time, and the log may already contain one.  To
+    # avoid scanning the log for it, refuse new membership changes until all existing entries are
+    # applied.
     state.pending_conf_index = state.log.last_index
     state.term_start = state.log.last_index + 1
     # Append an empty entry.  A leader can commit the entries of earlier terms only by committing an
@@ -74,10 +75,10 @@ def _request_votes(state: State, pre: bool, transfer: bool = False) -> None:
         state.role = Role.CANDIDATE
     log = state.log
     term = state.term + pre
-    # In a real election, advertise only the durable part of the log.  The requests are sent before
-    # the new term is on disk, so after a crash this node can campaign in the same term again and
-    # count late votes from this campaign.  Those votes are valid only if the log that survived is
-    # as up to date as the requests claimed.
+    # In a real election (not a PreVote), advertise only the durable part of the log.  The vote
+    # requests are sent before the new term is on disk.  After a crash, this node could therefore
+    # campaign in the same term again, and count late votes from the first campaign.  Those votes
+    # are valid only if the log that survived the crash is as up to date as the requests claimed.
     last_index, last_term = (log.last_index, log.last_term) if pre else log.last_durable
     for voter in sorted(state.config.voters):
         if voter == state.id:
@@ -116,8 +117,8 @@ def is_in_lease(state: State, message: Vote) -> bool:
 def on_vote_request(state: State, message: Vote) -> None:
     """Vote for the term's first candidate whose log is at least as up to date as this node's.
 
-    A learner responds too.  Candidates ask only voters, so a learner that is asked has been
-    promoted, and has just not applied that membership change yet.
+    A learner also votes when asked.  Candidates ask only voters, so the learner must have been
+    promoted by a membership change that it has not applied yet.
     """
     can_vote = (
         state.vote == message.from_
@@ -164,16 +165,17 @@ def on_vote_response(state: State, message: VoteResponse) -> None:
     state.votes.setdefault(message.from_, not message.reject)
     result = state.config.vote_result(state.votes)
     if result is VoteResult.LOST:
-        # Keep the current term: a PreVote's message.term may be one this node never entered.
+        # Stay in the current term.  After a PreVote, message.term can be a term that this node
+        # never entered.
         become_follower(state, state.term, NOBODY)
     elif result is VoteResult.WON:
         if message.pre:
             _request_votes(state, pre=False)
         elif state.id in state.votes:
-            # Wait for this node's own vote, which arrives once the term and vote are durable, even
-            # if the other votes already form a majority.  Otherwise the node could become leader,
-            # lose power, and then win the same term again and write different entries in it (paper,
-            # 5.2).
+            # Become leader only after this node's own vote has arrived, even if the other votes
+            # form a majority.  Its own vote arrives once the new term is durable.  Without this
+            # wait, the node could become leader, lose power, win the same term again, and write
+            # different entries in that term (paper, 5.2).
             _become_leader(state)
             broadcast_append(state)
 
@@ -181,10 +183,10 @@ def on_vote_response(state: State, message: VoteResponse) -> None:
 def _commit_by_rejection(state: State, message: VoteResponse) -> bool:
     """Adopt the commit index in a vote rejection; return whether this aborts the campaign.
 
-    This resolves a deadlock.  The rejecting node may have been removed by a membership change that
-    this node has in its log, but does not know to be committed.  A removed node cannot become
-    leader, and if its log is longer it never grants its vote either.  Once this node commits and
-    applies the change, it no longer needs that vote.
+    This prevents a deadlock.  Suppose that this node's log has a membership change that removes the
+    rejecting node, but this node does not know that the change is committed.  The removed node
+    cannot become leader, and if its log is longer, it never votes for this node either.  Once this
+    node commits and applies the change, it no longer needs that vote.
     """
     if message.commit <= state.log.committed:
         return False
@@ -226,7 +228,8 @@ def on_transfer_as_leader(state: State, message: TransferLeader) -> None:
     state.lead_transferee = NOBODY
     if peer.id == state.id:
         return
-    # Restart the timer, because the transfer is aborted after one election timeout.
+    # Restart the election timer, so that the transfer gets a full election timeout before it is
+    # aborted.
     state.election_elapsed = 0
     state.lead_transferee = peer.id
     if peer.match == state.log.last_index:

@@ -34,7 +34,10 @@ def checksum_of(entry: Entry) -> int:
 
 
 def decode_entry(record: bytes) -> Entry:
-    """Decode ``record`` into an entry and verify its checksum.  Raises :exc:`DecodeError`."""
+    """Decode ``record`` into an entry.
+
+    Raises :exc:`DecodeError` if the record is truncated, fails its checksum or has an unknown kind.
+    """
     if len(record) < _HEAD.size:
         raise DecodeError(f"an entry of {len(record)} bytes is cut off")
     term, index, kind, crc = _HEAD.unpack_from(record)

@@ -14,8 +14,8 @@ def broadcast_heartbeat(state: State) -> None:
     context = state.reads.context()
     committed = state.log.committed
     for peer in state.peers:
-        # Cap the commit index at what the follower has acknowledged.  Beyond that, its entries may
-        # differ from the leader's, and it must not commit them.
+        # Cap the commit index at the last index that the follower has acknowledged.  The follower's
+        # later entries may differ from the leader's, so it must not commit them.
         commit = min(peer.match, committed)
         state.send(
             Heartbeat(to=peer.id, from_=state.id, term=state.term, commit=commit, context=context)

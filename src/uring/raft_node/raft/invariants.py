@@ -19,7 +19,7 @@ class InvariantViolation(Exception):
     """
 
     stops_node = True
-    """Tells code that catches this exception that the node must still stop."""
+    """A flag for exception handlers: the node must stop even if they catch this exception."""
 
     def __init__(self, section: str, text: str) -> None:
         super().__init__(f"{text} (Raft paper, {section})")

@@ -80,9 +80,11 @@ class RaftLog:
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
         """Return the index and term of the last entry up to ``index`` with a term <= ``term``.
 
-        This is the last point at which this log could match another log that has ``term`` at
-        ``index``.  Terms never decrease along a log, so the other log has no higher term up to that
-        index.  The returned term is 0 if it is unknown, for example after compaction.
+        Suppose that another log has ``term`` at ``index``.  Terms never decrease along a log, so
+        none of its earlier entries has a higher term.  The returned entry is therefore the last one
+        at which the two logs could match.
+
+        The returned term is 0 if it is unknown, for example after compaction.
         """
         while index > 0:
             try:
@@ -97,8 +99,8 @@ class RaftLog:
     def slice(self, low: int, high: int, max_size: int) -> list[Entry]:
         """Return the entries with ``low <= index < high``, limited to ``max_size`` bytes.
 
-        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` if it has
-        been compacted.
+        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` if the
+        entry at ``low`` has been compacted.
         """
         offset = self._offset
         if low >= offset:
@@ -114,14 +116,14 @@ class RaftLog:
     def newest_snapshot(self) -> Snapshot:
         """Return the snapshot to send to a follower that needs compacted entries.
 
-        Raises :exc:`SnapshotTemporarilyUnavailable`.
+        Raises :exc:`SnapshotTemporarilyUnavailable` if the storage has no snapshot ready yet.
         """
         return self.snapshot if self.snapshot is not None else self._storage.snapshot()
 
     # Appending
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append ``entries``, first truncating the log at the index of the first one."""
+        """Append ``entries``, first dropping any existing entries from ``entries[0].index`` on."""
         first = entries[0].index
         if first <= self.committed:
             violated(
@@ -231,9 +233,9 @@ class RaftLog:
     def stable_to(self, index: int, term: int) -> None:
         """Mark the entries up to ``index`` as durable.
 
-        Do nothing if the entry at ``index`` does not have ``term``, which means that it was
-        replaced while it was being written.  The caller must ensure that no pending write will
-        overwrite the entries.
+        Do nothing if the entry at ``index`` does not have ``term``, because that entry was replaced
+        while it was being written.  The caller must ensure that no pending write will overwrite the
+        entries.
         """
         if index >= self._offset and self.matches(index, term):
             del self._unstable[: index + 1 - self._offset]
@@ -249,7 +251,7 @@ class RaftLog:
     # Applying
 
     def _max_appliable(self) -> int:
-        """Return the last index that is both committed and durable here, and so can be applied."""
+        """Return the last index that can be applied: it is committed, and durable on this node."""
         return self.committed if self.committed < self._offset else self._offset - 1
 
     def has_next_committed(self) -> bool:
@@ -273,15 +275,18 @@ class RaftLog:
             violated("5.3", f"entry {index} is to be applied past commit index {self.committed}")
         self.applying = index
         self._applying_size += size
-        # Pause until some entries have been applied if the size limit is reached.  If the batch
-        # stops short of the last appliable entry, the next entry did not fit, which counts as
-        # reaching the limit.
+        # Once the size limit is reached, hand out no more entries until some have been applied.
+        # The limit also counts as reached if this batch left out committed entries, because that
+        # means that the next entry did not fit.
         self._applying_paused = (
             self._applying_size >= self._max_applying_size or index < self._max_appliable()
         )
 
     def applied_to(self, index: int, size: int) -> None:
-        """Mark the entries up to ``index`` as applied, freeing ``size`` bytes of the limit."""
+        """Mark the entries up to ``index`` as applied.
+
+        Their ``size`` in bytes no longer counts against ``max_applying_size``.
+        """
         if not self.applied <= index <= self.committed:
             violated("figure 2", f"applied {index} is not in [{self.applied}, {self.committed}]")
         self.applied = index

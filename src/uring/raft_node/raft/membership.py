@@ -28,14 +28,14 @@ _DECODER = msgspec.msgpack.Decoder(ConfChange)
 def encode_conf_change(change: ConfChange) -> bytes:
     """Encode ``change`` as the data of a log entry.
 
-    Leaving a joint configuration is encoded as empty data, so that the limit on uncommitted data
-    can never block it.
+    The change that leaves a joint configuration is encoded as empty data, so that the leader's
+    limit on uncommitted bytes can never block it.
     """
     return b"" if change == ConfChange() else msgspec.msgpack.encode(change)
 
 
 def decode_conf_change(data: bytes) -> ConfChange:
-    """Return the change that is encoded in ``data``.  Raises :exc:`ValueError`."""
+    """Decode a membership change.  Raises :exc:`ValueError` if ``data`` is malformed."""
     try:
         return _DECODER.decode(data) if data else ConfChange()
     except (msgspec.MsgspecError, RecursionError) as error:
@@ -45,9 +45,11 @@ def decode_conf_change(data: bytes) -> ConfChange:
 def propose_conf_change(state: State, change: ConfChange, kind: EntryKind) -> int:
     """Propose ``change``, or an empty entry if the change is not allowed yet; return the index.
 
-    Only one change may be pending at a time.  With two, the majorities of the oldest and the newest
-    configuration might not overlap, and each could elect a leader (thesis 4.1).  Raises
-    :exc:`ProposalDropped`.
+    Only one change may be pending at a time.  With two pending changes, the majorities of the
+    oldest and the newest configuration might not overlap, and each could elect a leader (thesis
+    4.1).
+
+    Raises :exc:`ProposalDropped` if this node cannot accept proposals.
     """
     wants_leave = not change.changes
     is_allowed = (
@@ -72,13 +74,14 @@ def apply_conf_change(state: State, change: ConfChange) -> ConfState:
         return conf_state
     if own is None or own.is_learner:
         # This leader has been removed or demoted.  It had to keep leading until the change was
-        # committed (paper, section 6).  Only committed changes are applied, so it can step down.
+        # committed (paper, section 6).  The change is committed by the time it is applied here, so
+        # the leader can step down.
         if state.settings.step_down_on_removal:
             become_follower(state, state.term, NOBODY)
         return conf_state
     if maybe_commit(state):
-        # The new set of voters has committed more entries, for example because the quorum is
-        # smaller.  Tell the followers.
+        # More entries count as committed under the new configuration, for example because the
+        # quorum is smaller.  Send the new commit index to the followers.
         broadcast_append(state)
     else:
         for peer in state.peers:
@@ -89,7 +92,7 @@ def apply_conf_change(state: State, change: ConfChange) -> ConfState:
 
 
 def _changed(state: State, change: ConfChange) -> Changed:
-    """Return the configuration after ``change``, using a joint one if needed (thesis 4.3)."""
+    """Return the configuration after ``change``, which may be a joint one (thesis 4.3)."""
     changer = state.changer()
     transition = change.transition
     if transition is ConfChangeTransition.AUTO and not change.changes:

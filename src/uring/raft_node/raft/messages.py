@@ -41,7 +41,7 @@ class AppendResponse(_Envelope, frozen=True, kw_only=True):
     the follower acknowledges entries that the Append did not contain, it adds their ``checksum``
     for the leader to verify.
 
-    On rejection, ``index`` is the rejected ``prev_index``, and ``hint_index`` and ``hint_term``
+    On rejection, ``index`` is the Append's ``prev_index``.  ``hint_index`` and ``hint_term`` then
     identify the last entry at which the logs could still match.
     """
 
@@ -57,8 +57,8 @@ class Vote(_Envelope, frozen=True, kw_only=True):
     """The RequestVote request (paper, figure 2).
 
     ``transfer`` is set if the election is part of a leadership transfer.  ``pre`` marks a PreVote,
-    which only asks whether the sender could win.  It changes no node's term, and its ``term`` is
-    the one that the sender would campaign in (thesis 9.6).
+    which only asks whether the sender could win (thesis 9.6).  A PreVote changes no node's term.
+    Its ``term`` is the term that the sender would campaign in.
     """
 
     last_index: int
@@ -148,12 +148,12 @@ Message: TypeAlias = (
 
 
 class StorageAppendResponse(Struct, frozen=True, kw_only=True):
-    """A local message: a StorageAppend and all earlier ones have become durable.
+    """A local message that reports that a StorageAppend and all earlier ones are durable.
 
     ``index`` and ``log_term`` identify the log's last entry at the time the write was requested, or
-    are 0 if there are no entries to acknowledge.  If the node's term has changed since ``term``,
-    the core does not mark the entries as durable, because a write that is still pending may
-    overwrite them.
+    are 0 if there are no entries to acknowledge.  ``term`` is the node's term at that time.  If the
+    term has changed since, the Raft core does not mark the entries as durable, because a write that
+    is still pending may overwrite them.
     """
 
     to: int
@@ -164,9 +164,9 @@ class StorageAppendResponse(Struct, frozen=True, kw_only=True):
 
 
 class StorageApplyResponse(Struct, frozen=True, kw_only=True):
-    """A local message: the entries of a StorageApply have been applied.
+    """A local message that reports that the entries of a StorageApply have been applied.
 
-    ``size`` is the number of bytes that they count against ``max_committed_bytes_per_ready``.
+    ``size`` is the entries' size in bytes, as counted against ``max_committed_bytes_per_ready``.
     """
 
     to: int
@@ -176,4 +176,4 @@ class StorageApplyResponse(Struct, frozen=True, kw_only=True):
 
 
 AnyMessage: TypeAlias = Message | StorageAppendResponse | StorageApplyResponse
-"""Any message that the core accepts, whether from a peer or from the local storage."""
+"""Any message that the Raft core accepts, whether from a peer or from the local storage."""

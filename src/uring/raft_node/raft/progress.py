@@ -18,8 +18,9 @@ from attrs import Factory, define
 from uring.raft_node.raft.invariants import violated
 
 PROBES_MAX = 2
-"""How many times an unanswered probe is sent with entries; further retries are empty.  It is more
-than one because the first probe is often lost when a connection drops."""
+"""How many times the leader sends an unanswered probe Append with its entries.  Further retries
+have no entries.  One attempt is not enough, because the first probe is often lost when a connection
+drops."""
 
 
 class ProgressState(enum.Enum):
@@ -47,7 +48,7 @@ class Inflights:
     def is_full(self) -> bool:
         """Whether the window has no room for another Append.
 
-        The Append that fills the window may take it past ``max_bytes``.
+        ``max_bytes`` is a soft limit: the last Append that was added may exceed it.
         """
         return len(self._sent) >= self.max_messages or self.bytes >= self.max_bytes
 
@@ -79,9 +80,9 @@ class Progress:
     - ``paused`` holds back further Appends until the follower responds.
     - ``probes`` counts the unanswered probes that carried the entries starting at ``next``.
     - ``pending_snapshot`` is the index of the snapshot that the follower has to install.
-    - ``offered`` is the highest index that the follower can legitimately have committed: the
-      leader's last index when it was elected, or the last index sent to the follower since.  A
-      higher commit index proves that the logs have diverged.
+    - ``offered`` is the highest index that the follower can legitimately have committed.  It starts
+      at the leader's last index when it was elected, and grows as entries are sent.  If the
+      follower reports a higher commit index, the logs have diverged.
     """
 
     id: int
@@ -115,7 +116,7 @@ class Progress:
         self.inflights.clear()
 
     def become_probe(self) -> None:
-        """Start probing after ``match``, or after the snapshot if one was just delivered."""
+        """Enter the probe state, continuing after ``match`` or after a just delivered snapshot."""
         after = self.pending_snapshot if self.state is ProgressState.SNAPSHOT else 0
         self.reset_state(ProgressState.PROBE)
         self.next = max(self.match, after) + 1
@@ -141,8 +142,8 @@ class Progress:
             if count:
                 self.next += count
                 self.inflights.add(self.next - 1, size)
-            # Pause while the window is full.  Each heartbeat response then lets one empty Append
-            # through, to check whether the earlier ones arrived.
+            # Pause sending while the window of in-flight Appends is full.  Each heartbeat response
+            # then lets one empty Append through, to check whether the earlier Appends arrived.
             self.paused = self.inflights.is_full
         elif count:
             self.paused = True
@@ -188,7 +189,7 @@ class Progress:
 
     @property
     def has_room(self) -> bool:
-        """Whether flow control allows entries in the next Append.  If not, it is sent empty."""
+        """Whether flow control lets the next Append carry entries, instead of being empty."""
         return self.probes < PROBES_MAX and not self.inflights.is_full
 
     @property

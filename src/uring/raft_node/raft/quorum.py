@@ -6,8 +6,9 @@ import enum
 from collections.abc import Collection, Mapping
 
 EVERYTHING = 2**64 - 1
-"""The commit index of an empty set of voters.  It is the largest possible index, so that outside a
-joint configuration the empty outgoing set never limits what is committed."""
+"""The commit index that is reported for an empty set of voters: the largest possible index.  A
+configuration takes the minimum over its incoming and outgoing voters, so an empty outgoing set must
+not lower the result."""
 
 
 class VoteResult(enum.Enum):

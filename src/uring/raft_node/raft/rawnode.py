@@ -77,7 +77,7 @@ class RawNode:
 
     @property
     def conf_change_pending(self) -> bool:
-        """Whether this leader must apply a possible membership change before accepting another."""
+        """Whether this leader refuses membership changes, as an earlier one may be unapplied."""
         return self._state.pending_conf_index > self._state.log.applied
 
     @property
@@ -89,9 +89,10 @@ class RawNode:
     def may_campaign(self) -> bool:
         """Whether this node may start elections when it is a voter.
 
-        Set this to False while the applied configuration refers to a previous node with the same
-        id.  That happens when a node replays the log after its disk was replaced.  It would
-        otherwise act as a voter of an old configuration, and could win an election in it.
+        Set this to False while a node replays the log after its disk was replaced.  Old
+        configurations in the log list the node's id as a voter, but they refer to the node before
+        the replacement.  The node would otherwise act as a voter of such a configuration, and could
+        win an election in it.
         """
         return self._state.may_campaign
 
@@ -125,9 +126,10 @@ class RawNode:
             step.step(self._state, message)
 
     def propose(self, *data: bytes) -> int:
-        """Append one entry per item of ``data``, all or none, and return the last index.
+        """Append one log entry per item of ``data``, and return the last entry's index.
 
-        Only the leader accepts proposals.  Raises :exc:`ProposalDropped`.
+        Either all items are appended or none.  Raises :exc:`ProposalDropped` if this node is not
+        the leader, or cannot accept proposals at the moment.
         """
         return replication.propose(self._state, [(EntryKind.NORMAL, each) for each in data])
 
@@ -173,9 +175,9 @@ class RawNode:
     def forget_leader(self) -> None:
         """Make a follower forget its leader, without starting an election.
 
-        The follower can then vote without waiting for the election timeout.  This does nothing if
-        reads rely on the leader's lease, because a new leader could be elected before the lease
-        expires.
+        The follower can then vote without waiting for the election timeout.  With
+        ``read_only_lease`` this method does nothing, because a new leader must not be elected while
+        the old leader still serves reads under its lease.
         """
         if self._state.role is Role.FOLLOWER and not self._state.settings.read_only_lease:
             self._state.leader = NOBODY
@@ -209,7 +211,10 @@ class RawNode:
         )
 
     def ready(self) -> Ready:
-        """Return the work that has accumulated since the previous call, which must then be done."""
+        """Return the work that has accumulated since the previous call.
+
+        The caller must do all of this work, because it is not returned again.
+        """
         state = self._state
         soft_state = None
         shown = self._soft_state
@@ -250,10 +255,10 @@ class RawNode:
             return None
         has_unstable = log.has_unstable
         if has_unstable or snapshot is not None:
-            # Acknowledge the last unstable entry even if it was part of an earlier write.  The
-            # response to that write is ignored if the term has changed since, and the entry would
-            # then never be marked as durable.  Writes finish in order, so this one implies the
-            # earlier ones.
+            # Make the response cover the last unstable entry, even if an earlier write contained
+            # that entry.  The earlier write's response is ignored if the term has changed since, so
+            # the entry might never be marked as durable otherwise.  This is safe because writes
+            # finish in order.
             responses.append(
                 StorageAppendResponse(
                     to=state.id,

@@ -14,7 +14,10 @@ _POSITION_BYTES = 8
 
 @frozen
 class ReadState:
-    """Permission to serve the read ``context`` once the state machine has applied ``index``."""
+    """A confirmed read, which can be served once the state machine has applied ``index``.
+
+    ``context`` identifies the read.
+    """
 
     index: int
     context: bytes
@@ -26,8 +29,10 @@ class ReadQueue:
 
     Reads are numbered consecutively.  A heartbeat carries the newest read's number, or *position*,
     and the response echoes it.  One round of heartbeats therefore confirms all earlier reads too,
-    and the reads' own contexts need not be unique.  Positions restart in each term, which is safe
-    because responses from other terms never reach this queue.
+    and the reads' own contexts need not be unique.
+
+    The numbering restarts in each term.  That is safe because responses from other terms never
+    reach this queue.
     """
 
     _waiting: deque[tuple[ReadIndex, int]] = Factory(deque)
@@ -44,7 +49,10 @@ class ReadQueue:
         self._acked[leader] = self._newest
 
     def context(self) -> bytes:
-        """Return the heartbeat context that covers all pending reads, or ``b""`` if none wait."""
+        """Return the ``context`` for the next heartbeat: the newest pending read's number.
+
+        Return ``b""`` if no reads are pending.
+        """
         return self._newest.to_bytes(_POSITION_BYTES) if self._waiting else b""
 
     def acknowledge(

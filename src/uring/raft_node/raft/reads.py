@@ -17,9 +17,9 @@ from uring.raft_node.raft.types import NOBODY
 
 def on_read_as_leader(state: State, request: ReadIndex) -> None:
     """Respond with the commit index, once a quorum confirms that this node is still the leader."""
-    # Defer the read until the leader has committed an entry in its own term.  Even a single voter
-    # has to wait: after a restart, its commit index can be lower than one that it has already
-    # reported, so the read could be stale.
+    # Defer the read until the leader has committed an entry in its own term.  This applies even to
+    # a single-node cluster.  After a restart, the node's commit index can be lower than it was
+    # before, so a read at that index could be stale.
     if not state.committed_in_term():
         state.early_reads.append(request)
         return
@@ -45,7 +45,7 @@ def on_read_as_follower(state: State, request: ReadIndex) -> None:
 
 
 def on_read_response(state: State, message: ReadIndexResponse) -> None:
-    """Queue the leader's response to a forwarded read for this follower's next Ready."""
+    """On a follower, queue the leader's response to a read, so that the next Ready has it."""
     state.read_states.append(ReadState(message.index, message.context))
 
 

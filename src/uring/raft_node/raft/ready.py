@@ -16,12 +16,12 @@ from uring.raft_node.raft.types import Entry, HardState, Snapshot, SoftState
 class StorageAppend(Struct, frozen=True, kw_only=True):
     """A request to write to the log.  Deliver ``responses`` once the write is durable.
 
-    Writes must be performed in the order of their Readies.  A ``snapshot`` replaces the whole log
-    and is written before ``entries``.  Entries overwrite the log from their first index on.
-    ``hard_state`` is None if it has not changed.
+    Perform the writes in the order in which ``RawNode.ready`` returned them.  A ``snapshot``
+    replaces the whole log and is written before ``entries``.  Entries overwrite the log from their
+    first index on.  ``hard_state`` is None if it has not changed.
 
-    Pass responses addressed to this node to ``RawNode.step``, and send the others to their peers.
-    A write without responses does not need an fsync.
+    Pass responses addressed to this node to ``RawNode.step``, and send the other responses to their
+    peers.  A write without responses does not need an fsync.
     """
 
     hard_state: HardState | None

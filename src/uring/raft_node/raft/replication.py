@@ -24,7 +24,7 @@ Payload = tuple[EntryKind, bytes]
 def propose(state: State, payloads: Sequence[Payload]) -> int:
     """Append ``payloads`` to the leader's log, start replicating them, and return the last index.
 
-    Raises :exc:`ProposalDropped`.
+    Raises :exc:`ProposalDropped` if this node cannot accept the proposal.
     """
     if state.role is not Role.LEADER:
         raise ProposalDropped("this node does not lead")
@@ -47,10 +47,10 @@ def append_entries(state: State, payloads: Sequence[Payload]) -> int:
     log = state.log
     term = state.term
     size = sum([len(data) for _, data in payloads])
-    # Two kinds of proposal are exempt from the size limit.  Empty entries must always succeed,
-    # because they start a term or leave a joint configuration.  A single entry is accepted if
-    # nothing else is uncommitted, because an entry larger than the limit could otherwise never be
-    # proposed.
+    # Two kinds of proposal are exempt from ``max_uncommitted_bytes``.  Empty entries must always
+    # succeed, because they start a term or leave a joint configuration.  A single entry is accepted
+    # if nothing else is uncommitted, because an entry larger than the limit could otherwise never
+    # be proposed.
     uncommitted = state.uncommitted_bytes
     is_alone = not uncommitted and len(payloads) == 1
     if size and not is_alone and uncommitted + size > state.settings.max_uncommitted_bytes:
@@ -88,10 +88,10 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
     entries: Sequence[Entry] = ()
     try:
         prev_term = log.term(prev_index)
-        # If flow control leaves no room, send the Append without entries.  Each heartbeat response
-        # can trigger an Append, and a follower that resumes after being suspended responds to
-        # hundreds of heartbeats in a burst.  An empty Append is enough to detect lost entries,
-        # because the follower rejects it.
+        # If flow control leaves no room, send the Append without entries.  Otherwise a follower
+        # that resumes after being suspended would be flooded: it responds to hundreds of heartbeats
+        # in a burst, and each response can trigger an Append.  An empty Append still detects lost
+        # entries, because a follower that lacks them rejects it.
         if prev_index < log.last_index and peer.has_room:
             entries = log.slice(peer.next, log.last_index + 1, state.settings.max_append_bytes)
     except (Compacted, Unavailable):
@@ -168,7 +168,8 @@ def _on_acknowledgement(state: State, peer: Progress, index: int) -> None:
     elif is_other and peer.can_bump_commit(state.log.committed):
         maybe_send_append(state, peer)
     if is_other and peer.next != state.log.last_index + 1:
-        # The acknowledgement may have freed room for several Appends, so fill the window.
+        # The acknowledgement may have freed room for several Appends, so send as many as flow
+        # control allows.
         while maybe_send_append(state, peer, send_if_empty=False):
             pass
     if peer.id == state.lead_transferee and peer.match == state.log.last_index:
@@ -197,15 +198,16 @@ def on_heartbeat_response(state: State, message: HeartbeatResponse) -> None:
     if peer is None:
         return
     if message.committed > peer.offered:
-        # The follower has committed an entry that cannot be from this leader's log, so the logs
-        # have diverged.  Detecting this from the index alone works even if the leader has compacted
-        # its log, and happens before a snapshot would overwrite the follower's data.
+        # The follower has committed an index that it cannot have received from this leader's log,
+        # so the logs have diverged.  This check needs only the index, so it works even if the
+        # leader has compacted its log.  It also runs before a snapshot would overwrite the
+        # follower's data.
         divergence.dispute(state, peer, message.committed)
         return
     peer.recent_active = True
     peer.paused = False
-    # Send an Append even if the window is full, in which case it is empty.  All Appends in flight
-    # may have been lost, and replication would then stall forever.
+    # Send an Append even if the window of in-flight Appends is full (it then has no entries).  If
+    # all Appends in flight were lost, replication would otherwise stall forever.
     if peer.match < state.log.last_index or peer.state is ProgressState.PROBE:
         maybe_send_append(state, peer)
     if message.context:
@@ -221,15 +223,18 @@ def send_timeout_now(state: State, target: int) -> None:
 
 
 def on_append(state: State, message: Append) -> None:
-    """Handle an Append on a follower: store the entries, or reject them with a probing hint."""
+    """Handle an Append on a follower: store the entries, or reject them.
+
+    A rejection includes a hint that tells the leader which index to try next.
+    """
     log = state.log
     is_next = message.prev_index == log.last_index and message.prev_term == log.last_term
     if message.prev_checksum or not is_next:
         divergence.check_append(log, message)
     if message.prev_index < log.committed:
         # The Append starts before this node's commit index.  Committed entries must already match
-        # the leader's, so acknowledge up to the commit index.  The checksum lets the leader verify
-        # that they do.
+        # the leader's, so acknowledge up to the commit index.  Include a checksum, so that the
+        # leader can verify that the entries really match.
         _acknowledge(state, message.from_, log.committed, divergence.checksum(log, log.committed))
         return
     matched = log.maybe_append(

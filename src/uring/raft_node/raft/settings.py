@@ -17,8 +17,8 @@ class RaftSettings:
 
     node_id: int = field(validator=gt(0))
     election_ticks: int = 10
-    """The election timeout.  A follower starts an election if it has not heard from a leader for a
-    random time between one and two times this value (paper, 5.2)."""
+    """The election timeout in ticks.  A follower starts an election if it has not heard from a
+    leader for a random time between this value and twice this value (paper, 5.2)."""
     heartbeat_ticks: int = field(default=1, validator=gt(0))
     """The number of ticks between a leader's heartbeats."""
     applied: int = field(default=0, validator=ge(0))
@@ -28,9 +28,10 @@ class RaftSettings:
     max_inflight_messages: int = field(default=256, validator=gt(0))
     """The maximum number of unacknowledged Appends per follower."""
     max_inflight_bytes: int = 16 << 20
-    """The maximum bytes of entry data in unacknowledged Appends, per follower."""
+    """The maximum total size of the entry data in one follower's unacknowledged Appends."""
     max_uncommitted_bytes: int = field(default=64 << 20, validator=gt(0))
-    """The leader refuses proposals that would take its uncommitted data above this size."""
+    """The maximum total size of the leader's uncommitted entries.  The leader refuses proposals
+    that would exceed it."""
     max_committed_bytes_per_ready: int = field(default=4 << 20, validator=gt(0))
     """The maximum total size of entries handed to the state machine but not yet applied."""
     check_quorum: bool = True

@@ -14,7 +14,10 @@ from uring.raft_node.raft.types import Role, Snapshot
 
 
 def maybe_send_snapshot(state: State, peer: Progress) -> bool:
-    """Send ``peer`` the newest snapshot if it was recently active; return whether it was sent."""
+    """Send the newest snapshot to ``peer``, and return whether it was sent.
+
+    Nothing is sent if the peer has not responded recently, or if no snapshot is ready.
+    """
     if not peer.recent_active:
         return False
     try:
@@ -37,13 +40,16 @@ def report_snapshot(state: State, node: int, ok: bool) -> None:
         # Clear the snapshot's index, or the next probe would assume that the follower has it.
         peer.pending_snapshot = 0
     peer.become_probe()
-    # Send no Appends until the follower acknowledges the snapshot or, if the transfer failed,
-    # responds to the next heartbeat.
+    # Pause Appends to the follower.  They resume when it acknowledges the snapshot or, after a
+    # failed transfer, when it responds to the next heartbeat.
     peer.paused = True
 
 
 def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
-    """Handle a snapshot on a follower: restore it if it is ahead of the log, and acknowledge it."""
+    """Handle a snapshot on a follower, and send an acknowledgement.
+
+    The snapshot is restored only if it is ahead of the follower's log.
+    """
     log = state.log
     meta = message.snapshot.meta
     divergence.check_position(log, meta.index, meta.term)
@@ -60,7 +66,10 @@ def on_install_snapshot(state: State, message: InstallSnapshot) -> None:
 
 
 def _restore(state: State, snapshot: Snapshot) -> bool:
-    """Replace the log and the configuration with ``snapshot``; return False if it is not used."""
+    """Replace the log and the configuration with ``snapshot``, and return True.
+
+    Return False instead if the snapshot is not needed, or does not list this node as a member.
+    """
     meta = snapshot.meta
     log = state.log
     if meta.index <= log.committed:

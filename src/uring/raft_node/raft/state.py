@@ -29,7 +29,8 @@ class State:
     - ``messages`` are outgoing messages that can be sent immediately.
     - ``after_append`` are outgoing messages that must wait until all current entries and the hard
       state are durable.
-    - ``pending_conf_index`` must be applied before another membership change can be proposed.
+    - ``pending_conf_index`` is the log index that must be applied before another membership change
+      can be proposed.
     - ``term_start`` is the index of the first entry that this leader appended in its term.
     - ``uncommitted_bytes`` estimates the size of the leader's uncommitted entries.
     - ``may_campaign`` is described at :attr:`RawNode.may_campaign`.
@@ -90,7 +91,8 @@ class State:
     def send_after_append(self, message: Message) -> None:
         """Queue ``message`` to be sent once the current log and hard state are durable.
 
-        Votes and acknowledgements are promises that must survive a crash (thesis 3.8).
+        Use this for votes and acknowledgements, because the node must not forget them in a crash
+        (thesis 3.8).
         """
         self.after_append.append(message)
 
@@ -161,9 +163,9 @@ def initial(settings: RaftSettings, storage: Storage, random: Random) -> State:
     state.restore_configuration(conf_state)
     state.term = hard_state.term
     state.vote = hard_state.vote
-    # The saved commit index can be too low after a crash: it is written asynchronously, and
-    # applying and compacting do not wait for that write.  Any entry that was applied or compacted
-    # must have been committed, so count it as committed.
+    # The saved commit index can be too low after a crash, because entries are applied and compacted
+    # without waiting for the commit index to be written.  Any applied or compacted entry must have
+    # been committed, so raise the commit index to cover it.
     log.commit_to(max(hard_state.commit, settings.applied))
     if settings.applied:
         log.applied_to(settings.applied, 0)

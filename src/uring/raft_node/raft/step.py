@@ -59,8 +59,8 @@ _FROM_LEADER: dict[type, Rule] = {
 def _on_leader_message(state: State, message: FromLeader) -> None:
     """Handle a message that only the current term's leader can have sent."""
     if state.leader not in (NOBODY, message.from_):
-        # A term has at most one leader (paper, 5.2).  Two leaders mean that some node voted twice,
-        # because its disk lost the first vote.
+        # A term has at most one leader (paper, 5.2).  A second leader means that some node voted
+        # twice, because its disk lost the first vote.
         raise LogDiverged(
             "5.2", f"nodes {state.leader} and {message.from_} both lead term {state.term}"
         )
@@ -98,7 +98,10 @@ def _on_storage_apply(state: State, message: StorageApplyResponse) -> None:
 
 
 def _applied_to(state: State, index: int, size: int) -> None:
-    """Advance the applied index, and propose to leave an ``auto_leave`` joint configuration."""
+    """Advance the applied index to ``index``.
+
+    If the configuration is joint and has ``auto_leave`` set, the leader then proposes to leave it.
+    """
     applied = max(index, state.log.applied)
     state.log.applied_to(applied, size)
     if (
@@ -106,8 +109,8 @@ def _applied_to(state: State, index: int, size: int) -> None:
         and state.config.auto_leave
         and applied >= state.pending_conf_index
     ):
-        # The proposal is dropped during a leadership transfer.  That is harmless: this leader or
-        # its successor retries the next time it applies entries.
+        # The leader drops proposals during a leadership transfer.  That is harmless here, because
+        # this leader or its successor retries the next time it applies entries.
         with suppress(ProposalDropped):
             membership.propose_conf_change(state, ConfChange(), EntryKind.CONF_CHANGE_V2)
 
@@ -160,9 +163,10 @@ def step(state: State, message: AnyMessage) -> None:
 
 
 def _accept_higher_term(state: State, message: AnyMessage) -> bool:
-    """Handle a message's higher term (paper, 5.1); return False to ignore the message.
+    """Handle a message whose term is higher than this node's (paper, 5.1).
 
-    The node normally adopts the term and becomes a follower.  PreVotes do not change the term.
+    The node normally adopts the term and becomes a follower, but PreVotes do not change the term.
+    Return False if the message must be ignored.
     """
     if isinstance(message, Vote):
         if election.is_in_lease(state, message):
@@ -181,14 +185,14 @@ def _accept_higher_term(state: State, message: AnyMessage) -> bool:
 
 
 def _on_lower_term(state: State, message: AnyMessage) -> None:
-    """Handle a message from an earlier term.  Most of them are ignored (paper, 5.1)."""
+    """Handle a message from an earlier term.  Most such messages are ignored (paper, 5.1)."""
     settings = state.settings
     if isinstance(message, StorageAppendResponse):
         _on_storage_append(state, message)
     elif isinstance(message, Append | Heartbeat) and (settings.check_quorum or settings.pre_vote):
-        # Tell the old leader about the newer term, so that it steps down.  It would not find out
-        # from this node's campaigns: with check_quorum, nodes ignore vote requests while they have
-        # an active leader, and PreVotes never change the receiver's term.
+        # Tell the old leader about the newer term, so that it steps down.  This node's vote
+        # requests would not achieve that.  With check_quorum, nodes ignore vote requests while they
+        # have an active leader, and a PreVote never changes the receiver's term.
         state.send_after_append(
             AppendResponse(to=message.from_, from_=state.id, term=state.term, index=0)
         )

@@ -1,4 +1,4 @@
-"""The interface through which the core reads the durable log, and entry size helpers."""
+"""The interface through which the Raft core reads the durable log, and entry size helpers."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class Storage(Protocol):
     def entries(self, low: int, high: int, max_bytes: int) -> list[Entry]:
         """Return the entries with ``low <= index < high``, limited to ``max_bytes`` in total.
 
-        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` or
-        :exc:`Unavailable`.
+        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` if the
+        range starts before the log, and :exc:`Unavailable` if it extends past the end.
         """
 
     def term(self, index: int) -> int:
@@ -44,18 +44,21 @@ class Storage(Protocol):
         """Return the index of the last entry, or ``first_index() - 1`` if there is none."""
 
     def snapshot(self) -> Snapshot:
-        """Return the newest snapshot.  Raises :exc:`SnapshotTemporarilyUnavailable`."""
+        """Return the newest snapshot.
+
+        Raises :exc:`SnapshotTemporarilyUnavailable` if it is not ready yet.
+        """
 
 
 _VARINT = tuple((bits + 6) // 7 or 1 for bits in range(65))
 """The size in bytes of a protobuf varint, indexed by the integer's bit length."""
 
 _HEAD_MAX = 35
-"""The most bytes that :func:`entry_size` adds to the length of an entry's data."""
+"""The maximum overhead in bytes that :func:`entry_size` adds to an entry's data."""
 
 
 def entry_size(entry: Entry) -> int:
-    """Return the bytes that ``entry`` counts against size limits.
+    """Return the size of ``entry`` in bytes, as counted against size limits.
 
     This is the size that the entry would have in etcd's protobuf encoding.
     """
@@ -73,12 +76,15 @@ def data_size(entries: Sequence[Entry]) -> int:
 
 
 def entries_size(entries: Sequence[Entry]) -> int:
-    """Return the total bytes that ``entries`` count against size limits."""
+    """Return the total size of ``entries`` in bytes, as counted against size limits."""
     return sum(map(entry_size, entries))
 
 
 def limit_size(entries: list[Entry], max_bytes: int) -> list[Entry]:
-    """Return the longest prefix of ``entries`` that fits in ``max_bytes``, but at least one."""
+    """Return the longest prefix of ``entries`` that fits in ``max_bytes``.
+
+    The first entry is included even if it exceeds the limit.
+    """
     if len(entries) <= 1 or max_bytes >= NO_LIMIT:
         return entries
     # Fast path: if even an upper bound on the size fits, skip computing exact sizes.

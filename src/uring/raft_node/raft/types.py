@@ -22,7 +22,8 @@ class Role(enum.Enum):
     LEADER = "Leader"
     PRE_CANDIDATE = "PreCandidate"
 
-    # Enum's own hash is slow, and every message is dispatched by looking up the role.
+    # Replace Enum's slow __hash__, because the role is used as a dict key to dispatch every
+    # message.
     __hash__ = object.__hash__
 
 
@@ -41,7 +42,7 @@ class Entry:
 
     ``record`` caches the encoded entry (see :mod:`uring.raft_node.raft.encoding`).  The same bytes
     are written to disk and sent to every follower, so an entry is encoded only once.  ``record`` is
-    empty only in tests of the core.
+    empty only in tests of the Raft core.
     """
 
     term: int
@@ -74,8 +75,8 @@ class ConfState:
 
     During a joint configuration, ``voters`` holds the new voters and ``voters_outgoing`` the old
     ones.  Otherwise ``voters_outgoing`` is empty.  ``learners_next`` are old voters that become
-    learners when the cluster leaves the joint configuration.  With ``auto_leave``, the leader
-    proposes to leave it without being asked.
+    learners when the cluster leaves the joint configuration.  If ``auto_leave`` is set, the leader
+    proposes to leave the joint configuration automatically.
     """
 
     voters: tuple[int, ...] = ()
@@ -98,7 +99,8 @@ class SnapshotMeta:
 class Snapshot:
     """A snapshot of the state machine.
 
-    The Raft core does not interpret ``data``, which need not contain the state itself.
+    The Raft core passes ``data`` on without interpreting it, so the state itself can be transferred
+    separately.
     """
 
     meta: SnapshotMeta = SnapshotMeta()
@@ -139,8 +141,8 @@ class ConfChangeSingle:
 class ConfChange:
     """A membership change.  Empty ``changes`` mean "leave the joint configuration".
 
-    The Raft core does not interpret ``context``. uring stores the member's address and the
-    proposal's id in it.
+    ``context`` is opaque to the Raft core.  The node uses it to store the member's address and the
+    proposal's id.
     """
 
     changes: tuple[ConfChangeSingle, ...] = ()
