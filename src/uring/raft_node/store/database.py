@@ -29,22 +29,23 @@ from uring.raft_node.store.value_log import Files, ValueLog, resolve
 from uring.utils.batching import batched
 
 SEEK_KEYS, SEEK_SECONDS = 4, 0.1
-""":meth:`Database.read_all` uses an iterator for SEEK_KEYS or more keys, and falls back to single
-reads if the iterator takes longer than SEEK_SECONDS."""
+""":meth:`Database.read_all` uses a LevelDB iterator to read SEEK_KEYS or more keys.  If the
+iterator takes longer than SEEK_SECONDS, it falls back to one ``get`` per key."""
 PART_KEYS = 2048
-"""The maximum number of keys read with one iterator.  Many more could exceed SEEK_SECONDS on a busy
-machine."""
+"""The maximum number of keys read with one iterator.  On a busy machine, reading many more could
+take longer than SEEK_SECONDS."""
 KEY_SECONDS = 75e-6
-"""An iterator's CPU time budget per key.  After an iterator exceeds its budget, single reads are
-used instead for 20 times the excess."""
+"""The CPU time in seconds that an iterator may spend per key.  If an iterator takes longer, keys
+are read one by one for a while: 20 times as long as the excess time."""
 READ_BYTES = 8 * MIB
 """A multi-key read stops early once its values add up to this many bytes."""
 UNLIMITED = b"\xff" * 8192
 """A sentinel that sorts after every key of the state.  Real keys have little over 4096 bytes."""
 _CHUNK, _CHUNK_BYTES = 256, 4 * MIB
-"""The number of items and bytes that an iteration reads each time it takes the database's lock."""
+"""The maximum number of items and of bytes in one chunk of an iteration.  The database's lock is
+released between chunks."""
 _LONG_CHUNKS = 8
-"""A long iteration grows its chunks to this multiple of :data:`_CHUNK` items, to save seeks."""
+"""In a long iteration, chunks grow up to this many times :data:`_CHUNK` items, to save seeks."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
 """The limits for an iteration's first chunk.  They are small because many callers stop after the
 first few items."""
@@ -52,7 +53,11 @@ _DATA_BYTES = len(DATA)
 
 
 class Source(NamedTuple):
-    """What an iteration reads: LevelDB or a snapshot of it, the value files, and the known gaps."""
+    """The data that an iteration reads.
+
+    ``db`` is LevelDB or a snapshot of it, ``files`` are the value log's files, and ``gaps`` are the
+    known ranges of deleted keys.
+    """
 
     db: Readable
     files: Files
@@ -60,16 +65,16 @@ class Source(NamedTuple):
 
 
 Reading = Callable[[], AbstractContextManager[Source]]
-"""A function returning a context manager that locks and provides a :class:`Source`, and converts
-read errors into :exc:`StoreFailed`."""
+"""A function that returns a context manager for reading.  The context manager takes the database's
+lock, provides a :class:`Source`, and converts read errors into :exc:`StoreFailed`."""
 
 
 @define(eq=False)
 class Database:
     """An open LevelDB and its value log.
 
-    Installing a Raft snapshot closes and replaces both.  Readers prevent that by holding one of two
-    locks, called *gates*.
+    Installing a Raft snapshot closes and replaces both.  To keep that from happening during a read,
+    a reader holds one of two locks, called *gates*: ``gate`` or ``view_gate``.
     """
 
     db: LevelDB
@@ -79,8 +84,8 @@ class Database:
     """The lock that keeps LevelDB from being closed while the reactor thread uses it.  Other
     threads must hold it only briefly, or they would block the reactor."""
     view_gate: threading.Lock = field(factory=threading.Lock, init=False)
-    """The lock that keeps LevelDB from being closed while a view is read.  It is separate from
-    ``gate``, so that long reads do not block the reactor."""
+    """The lock that keeps LevelDB from being closed while a ``StateView`` is read.  It is separate
+    from ``gate``, so that long reads do not block the reactor."""
     gaps: Gaps = field(factory=Gaps, init=False)
     """The known ranges of deleted keys, which iterators skip (see ``tombstones.py``)."""
     _thread: ThreadPoolExecutor = field(factory=lambda: ThreadPoolExecutor(1), init=False)
@@ -92,19 +97,19 @@ class Database:
 
     @contextmanager
     def reading(self) -> Iterator[Source]:
-        """Hold ``gate`` and provide the live database as a :class:`Source`."""
+        """Hold the ``gate`` lock, and provide the live database as a :class:`Source`."""
         with self.gate, self.health:
             yield Source(self.db, self.files, self.gaps)
 
     def snapshot(self) -> Source:
-        """Take a LevelDB snapshot.  The caller must hold ``gate``, and close the snapshot later."""
+        """Take a LevelDB snapshot, which the caller must close.  Requires the ``gate`` lock."""
         return Source(self.db.snapshot(), self.files, self.gaps)
 
     def write(self, records: Mapping[bytes, bytes | None], covered: bytes | None = None) -> None:
         """Write records of the replicated state in one atomic batch.  A None value deletes its key.
 
-        ``covered`` is the encoded record of the applied index.  Only one thread at a time may
-        write.
+        ``covered`` is the encoded ``Covered`` record, which stores the applied index.  Only one
+        thread at a time may write.
         """
         keys = sorted(records)  # LevelDB inserts sorted keys faster
         stored = []
@@ -122,9 +127,10 @@ class Database:
             if covered is not None:
                 batch.put(COVERED, covered)
             with self.gate:
-                # A gap that a reader finds during this write may be valid only before the write, or
-                # only after it.  Give readers a throwaway copy to record such gaps in, so that they
-                # reach neither the existing views nor the gaps used afterwards.
+                # Readers record the gaps (ranges of deleted keys) that they find in ``self.gaps``.
+                # A gap found during this write may be valid only before the write, or only after
+                # it.  Give readers a throwaway copy for now, so that such a gap affects neither
+                # existing views nor reads after the write.
                 gaps = self.gaps.copy()
                 self.gaps = self.gaps.copy()
             if deleted:
@@ -134,18 +140,19 @@ class Database:
         self.gaps = gaps
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the value at ``key``, or None.  Raises :exc:`StoreFailed`."""
+        """Return the value at ``key``, or None.  Raises :exc:`StoreFailed` on a disk error."""
         with self.gate, self.health:
             return read(self.db, key)
 
     def read_all(self, keys: list[bytes], for_update: bool) -> list[bytes | None]:
-        """Return the values of the sorted ``keys``.  The caller must hold ``gate``.
+        """Return the values of the sorted ``keys``.  The caller must hold the ``gate`` lock.
 
         The result is cut short once the values add up to :data:`READ_BYTES`.
 
-        Many calls to ``get`` trigger LevelDB compactions, over and over if the keys are also being
-        written.  With ``for_update``, an iterator is therefore tried first.  An iterator can take
-        seconds to skip deleted keys, so it runs in a helper thread with a timeout.
+        Set ``for_update`` if the keys are about to be written.  They are then read with an
+        iterator, because many ``get`` calls on keys that keep changing trigger LevelDB compactions
+        over and over.  An iterator can take seconds to skip deleted keys, so it runs in a helper
+        thread with a timeout.
         """
         parts = batched(keys, PART_KEYS)
         return _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
@@ -166,10 +173,11 @@ class Database:
     def wait_for_seek(self) -> None:
         """Wait for any timed-out iterator in the helper thread, so that LevelDB can be closed."""
         self._thread.shutdown()
-        self._thread = ThreadPoolExecutor(1)  # needed again if a snapshot replaces the database
+        # Create a new executor, because reads continue after a snapshot replaces the database.
+        self._thread = ThreadPoolExecutor(1)
 
     def size(self, start: bytes = b"", stop: bytes = b"\xff") -> int:
-        """Return the approximate size of the tables from ``start`` up to ``stop``."""
+        """Return the approximate size on disk of the keys from ``start`` up to ``stop``."""
         with self.gate:
             return self.db.approximate_size(start, stop)
 
@@ -188,11 +196,13 @@ def _limited(values: Iterable[bytes | None]) -> list[bytes | None]:
 
 
 def range_of(prefix: bytes, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
-    """Return the key range of ``prefix``, narrowed by ``start`` and ``stop`` unless they are empty.
+    """Return the start and end of the range of keys that begin with ``prefix``.
 
-    A range without an upper bound ends at :data:`UNLIMITED`.
+    A non-empty ``start`` or ``stop`` narrows the range.  A range without an upper bound ends at
+    :data:`UNLIMITED`.
     """
-    # The range ends at the prefix with its last byte incremented; 0xff cannot be incremented.
+    # The range ends at the prefix with its last byte incremented.  Strip trailing 0xff bytes first,
+    # because they cannot be incremented.
     stem = prefix.rstrip(b"\xff")
     end = stem[:-1] + bytes((stem[-1] + 1,)) if stem else UNLIMITED
     return max(prefix, start), min(end, stop or end)
@@ -207,12 +217,12 @@ def iterate_state(
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the replicated state's records with ``start <= key < stop``.
 
-    If ``with_values`` is false, all values are empty.  ``cached`` looks up values that are already
-    in memory.  Reusing them avoids allocating pages for a copy, which would take longer than the
-    rest of the iteration.
+    If ``with_values`` is false, all values are empty.  ``cached`` returns a key's value if it is
+    already in memory.  Reusing that value is faster, because allocating memory for a copy would
+    take longer than the rest of the iteration.
 
     The database's lock is released after every few hundred items, or sooner if they are large.
-    Raises :exc:`StoreFailed`.
+    Raises :exc:`StoreFailed` on a disk error.
     """
     return chain.from_iterable(_chunks(reading, start, stop, cached if with_values else None))
 
@@ -227,9 +237,10 @@ def _chunks(
     with ExitStack() as opened:
         while start < stop:
             with reading() as source:
-                # Reuse the cursor across chunks, because a seek reads one block per level, however
-                # large the values in it are.  A new ``gaps`` object means that the database was
-                # written to or replaced, and only then is a new cursor needed.
+                # Reuse the cursor across chunks, because a new cursor needs a seek.  A seek reads
+                # one block per LevelDB level, and blocks with large values are slow to read.  A new
+                # cursor is needed only after the database was written to or replaced, which shows
+                # as a new ``gaps`` object.
                 if source.gaps is not gaps:
                     opened.close()
                     cursor = opened.enter_context(open_cursor(source.db))
@@ -269,7 +280,9 @@ def _with_values(
         value = cached(key)
         if value is None:
             value = cursor.value()
-            if name < APPENDED_END:  # clients' keys never hold pointers, so skip the call
+            # Only append-only keys can point into the value log, so skip the call for clients'
+            # keys.
+            if name < APPENDED_END:
                 value = resolve(files, name, value)
         items.append((key, value))
         size += len(value)

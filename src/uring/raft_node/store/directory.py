@@ -72,7 +72,7 @@ class DataDirectory:
         """Durably store the 16-byte ID of the cluster that this directory belongs to.
 
         Raises :exc:`ValueError` if the directory already belongs to another cluster, unless
-        ``replace`` is true.  Can also raise :exc:`StoreFailed`.
+        ``replace`` is true.  Raises :exc:`StoreFailed` on a disk error.
         """
         if len(cluster_id) != ID_BYTES:
             raise ValueError(f"a cluster id has {ID_BYTES} bytes")
@@ -85,12 +85,12 @@ class DataDirectory:
         self.identity = identity
 
     def install(self, writer: SnapshotWriter) -> Job:
-        """Return the job that replaces the state and the log; see :meth:`StateStore.install`."""
+        """Return a job that installs a received snapshot; see :meth:`StateStore.install`."""
         return self.state.install(writer, self.identity)
 
     @property
     def failed(self) -> bool:
-        """Whether a write or read has failed; the store refuses all further operations."""
+        """Whether a read or write has failed, after which the store refuses all operations."""
         return self.state.health.failure is not None
 
     def close(self) -> None:
@@ -104,8 +104,8 @@ class DataDirectory:
 
 def has_format_1(path: Path) -> bool:
     """Return whether the directory is in format 1, or only partly converted from it."""
-    # Look for LevelDB's CURRENT file in "log", because a user may have an unrelated directory with
-    # that name.
+    # Format 1 has a LevelDB database in "log".  Check for its CURRENT file rather than for the
+    # directory, because a user may have an unrelated directory named "log".
     return any(os.path.exists(path / name) for name in ("log/CURRENT", "state", CONVERTING))
 
 
@@ -123,8 +123,9 @@ def open_directory(
 ) -> DataDirectory:
     """Open the data directory of ``node_id``, creating it if necessary.
 
-    ``journal_bytes`` applies only to a new directory.  Opening durably increments the identity's
-    incarnation.  On failure, :exc:`DirectoryError` is raised and the stored data is unchanged.
+    ``journal_bytes`` applies only to a new directory.  Each call increments the stored
+    ``incarnation``, which counts the node's starts.  On failure, :exc:`DirectoryError` is raised
+    and the stored data is unchanged.
     """
     directory = Path(path)
     with explained(directory), ExitStack() as opened:
@@ -174,8 +175,8 @@ def _open(
 def _create(directory: Path, node_id: int, journal_bytes: int) -> None:
     """Create the journal and the database under temporary names, then rename them into place.
 
-    The journal is renamed first.  A crash during creation can then never leave a database without a
-    journal, so that combination always means that the directory is damaged.
+    The journal is renamed first, so a crash during creation never leaves a database without a
+    journal.  If the journal is missing next to a database, the directory is therefore damaged.
     """
     if (directory / DATABASE).exists():
         raise StoreDamaged(f"{JOURNAL} is missing")

@@ -24,8 +24,8 @@ _Report = Callable[[], None]
 class Job(Struct, frozen=True):
     """A disk operation in two steps: a blocking write, and a callback when it has finished.
 
-    ``write`` is called once in a disk thread, and may raise :exc:`StoreFailed`.  ``done`` is then
-    called in the reactor thread.
+    ``write`` is called once in a disk thread, and raises :exc:`StoreFailed` on a disk error.
+    ``done`` is then called in the reactor thread.
     """
 
     write: Callable[[], object]
@@ -52,14 +52,14 @@ class DiskThread:
     _results: queue.SimpleQueue[_Report] = field(factory=queue.SimpleQueue, init=False)
     _is_awaited: bool = field(default=False, init=False)
     pending: int = field(default=0, init=False)
-    """The number of submitted jobs whose ``done`` has not been called yet."""
+    """The number of submitted jobs whose ``done`` callback has not been called yet."""
     _thread: threading.Thread | None = field(default=None, init=False)
     _stopped: Deferred[None] | None = field(default=None, init=False)
 
     def submit(self, fn: Callable[[], T], done: Callable[[T | Failure], None]) -> None:
         """Run ``fn()`` in the thread, then ``done(result or Failure)`` in the reactor thread.
 
-        Raises :exc:`RuntimeError` after :meth:`stop`.
+        Raises :exc:`RuntimeError` if :meth:`stop` has been called.
         """
         if self._stopped is not None:
             raise RuntimeError("the disk thread is stopped")
@@ -71,8 +71,9 @@ class DiskThread:
         self._jobs.put(partial(_run, fn, done))
 
     def wait(self, seconds: float) -> None:
-        """Block for up to ``seconds``, and call the pending job's ``done`` if it finishes in time.
+        """Block until the pending job finishes, but for at most ``seconds``.
 
+        If the job finishes in time, its ``done`` callback is called before this method returns.
         Exactly one job must be pending.
         """
         self._is_awaited = True

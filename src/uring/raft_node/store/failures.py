@@ -10,12 +10,13 @@ from uring.raft_node.store.leveldb_binding import plyvel
 class StoreFailed(Exception):
     """A read or write of the store failed.  A failed write may or may not have taken effect.
 
-    The store refuses all further operations.  The kernel may have dropped the unwritten data from
-    the page cache, so a later successful write would not prove that earlier data is on disk.
+    The store refuses all further operations, because retrying is unsafe.  The kernel may have
+    dropped the unwritten data from the page cache, so a later successful write would not prove that
+    earlier data is on disk.
     """
 
     stops_node = True
-    """Tells code that catches this exception to stop the node; see
+    """A flag for exception handlers: the node must stop even if they catch this exception.  See
     :class:`uring.errors.NodeFailure`."""
 
 
@@ -35,9 +36,10 @@ FAILURES = (plyvel.Error, OSError, StoreFailed)
 class Health:
     """Remembers the store's first failure, after which the log and the state refuse all work.
 
-    Use it as a context manager around disk access.  Entering raises if the store has already
-    failed, and a LevelDB or file system error inside the block is recorded and re-raised as
-    :exc:`StoreFailed`.  It is not a lock, so blocks can be nested and run in several threads.
+    Use it as a context manager around disk access.  Entering raises :exc:`StoreFailed` if the store
+    has already failed.  A LevelDB or file system error inside the block is recorded, and re-raised
+    as :exc:`StoreFailed`.  This is not a lock, so blocks can be nested and can run in several
+    threads.
     """
 
     failure: StoreFailed | None = None
@@ -49,7 +51,8 @@ class Health:
 
     def fail(self, error: BaseException) -> StoreFailed:
         """Record ``error`` if it is the first failure, and return the exception to raise."""
-        # A truncated table shows up as an I/O error, because LevelDB fails to mmap it.
+        # Count a truncated table file as corruption.  LevelDB reports it as an I/O error, because
+        # it fails to mmap the file.
         is_cut = isinstance(error, plyvel.IOError) and ".ldb: Invalid argument" in str(error)
         if isinstance(error, StoreFailed):
             failure = error

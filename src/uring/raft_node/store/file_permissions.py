@@ -12,11 +12,11 @@ FILE_MODE = 0o600
 
 
 def make_private(directory: Path, *own: str) -> None:
-    """Restrict ``directory`` to its owner, unless it contains files other than ``own``.
+    """Restrict ``directory`` to its owner, unless it contains files that are not listed in ``own``.
 
     A mounted volume may belong to root, or hold files that other programs need.  Such a directory
-    is left unchanged, which is why the journal and the database have private permissions of their
-    own.
+    is left unchanged.  The data stays private even then, because the journal and the database have
+    restrictive permissions of their own.
     """
     if set(os.listdir(directory)) <= {*own, "lost+found"}:
         with suppress(PermissionError):
@@ -32,7 +32,8 @@ def is_exposed(directory: Path) -> bool:
     is_open = bool(found.st_mode & (stat.S_IXGRP | stat.S_IXOTH))
     with suppress(OSError):
         journal = (directory / "journal").stat()
-        # The directory belongs to another user, so the node can protect only its own files.
+        # If another user owns the directory, the node cannot change the directory's permissions.
+        # Check the journal's permissions too in that case.
         if journal.st_uid != found.st_uid:
             return is_open and bool(journal.st_mode & (stat.S_IRGRP | stat.S_IROTH))
     return is_open

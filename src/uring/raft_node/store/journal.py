@@ -1,14 +1,14 @@
 """The journal: the node's write-ahead log, and the only file that is synced on every write.
 
 The journal is a fixed-size file that is used as a circular buffer of pages.  The first page
-identifies the file.  Each record holds the Raft hard state and any new log entries.  It starts on a
-new page, and is synced before the next record is written.  A power cut can therefore tear only the
-last record, which was never acknowledged.  However, a torn record is indistinguishable from an
-acknowledged one that the disk corrupted later, so it is always reported.
+identifies the file.  Each record holds the Raft hard state and any new log entries.  A record
+starts on a new page, and is synced before the next record is written.  A power cut can therefore
+tear only the last record, which was never acknowledged.  A torn record is still reported, because
+it looks the same as an acknowledged record that the disk corrupted later.
 
-The database's checkpoint has the position of the first record that has not been flushed to the
-database.  Older records may be overwritten, but until they are, their entries can still be sent to
-followers.
+The checkpoint in the database stores the position of the first record that has not been flushed to
+the database.  Older records may be overwritten.  Until that happens, their entries can still be
+sent to followers.
 """
 
 from __future__ import annotations
@@ -72,7 +72,8 @@ class Extent(Struct):
     """The term of the entry at index ``first - 1``."""
     first: int
     end: int
-    """The exclusive end of the range.  It shrinks if a later record overwrites these entries."""
+    """The log index just after the last entry.  It decreases if a later record replaces some of the
+    entries."""
     size: int
     """The total size of the record's entries in bytes."""
 
@@ -84,9 +85,9 @@ class JournalFile:
         self._descriptor = os.open(path, os.O_RDWR)
         self.size = os.fstat(self._descriptor).st_size
         # Sync and then drop the cached pages, so that recovery reads only what is really on disk.
-        # The page cache can hold a record that is not: the previous process may have been killed
-        # before its sync, or the sync may have failed, and the kernel does not retry a failed
-        # write.
+        # The page cache can hold a record that never reached the disk.  The previous process may
+        # have been killed before its sync, or the sync may have failed, which the kernel does not
+        # retry.
         os.fdatasync(self._descriptor)
         os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
         # Disable readahead.  It fills the cache with large pages, which slow down small writes.
@@ -107,10 +108,11 @@ class JournalFile:
 
 
 def create_file(path: Path, instance_id: bytes, size: int) -> None:
-    """Create and sync the journal of a new data directory.  Raises :exc:`OSError`.
+    """Create and sync the journal of a new data directory.
 
     The file is filled with zeros rather than just allocated.  Otherwise the first write to each
-    page would also change file system metadata, which makes the sync slower.
+    page would also change file system metadata, which makes the sync slower.  Raises :exc:`OSError`
+    on a disk error.
     """
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
         file.write(title(instance_id, size))
@@ -132,16 +134,17 @@ class Journal:
     """Allocates, writes and indexes the journal's records.
 
     A record is written in three steps: :meth:`allocate` in the reactor thread, :meth:`write` in any
-    thread, and :meth:`add` in the reactor thread.  Records must go through each step in the same
-    order.
+    thread, and :meth:`add` in the reactor thread.  Records must be written and added in the order
+    in which they were allocated.
     """
 
     file: JournalFile
     _secret: int
-    """The seed of every checksum.  Clients do not know it, so a value that they store cannot be
-    mistaken for a valid record during recovery."""
+    """The secret seed of every record's checksum.  Clients do not know the seed, so recovery cannot
+    mistake a value that a client stored for a valid record."""
     _start: Position = field(factory=Position)
-    """The first record not yet flushed to the database.  It and later ones must be kept."""
+    """The position of the first record that is not yet flushed to the database.  Records from here
+    on must not be overwritten."""
     position: Position = field(init=False)
     """The position just after the last record that was written and passed to :meth:`add`."""
     _next: Position = field(init=False)
@@ -169,7 +172,7 @@ class Journal:
     def allocate(self, entries: Sequence[bytes]) -> Position:
         """Reserve space for a record with ``entries`` and return its position.
 
-        Raises :exc:`JournalFull`.
+        Raises :exc:`JournalFull` if there is no room until the database is flushed.
         """
         size = _pages(_HEAD.size + 4 * len(entries) + sum(map(len, entries)))
         for offset in (self._next.offset, PAGE):
@@ -185,9 +188,9 @@ class Journal:
     def _is_free(self, offset: int, end: int) -> bool:
         """Return whether the bytes from ``offset`` to ``end`` can be used for the next record.
 
-        ``offset`` is either just after the previous record or, when wrapping around, the second
-        page.  At least one page always stays free, so that a full journal can be told from an empty
-        one.
+        ``offset`` is just after the previous record, or is the start of the second page if the
+        journal wraps around.  At least one page always stays free, so that a full journal can be
+        distinguished from an empty one.
         """
         start = self._start.offset
         following = self._next.offset
@@ -198,7 +201,7 @@ class Journal:
         return offset == following and end < start
 
     def _overwrite(self, offset: int, end: int) -> None:
-        """Drop the records between ``offset`` and ``end``, and all older ones, from the index."""
+        """Forget the records in the byte range ``offset`` to ``end``, and all older records."""
         wraps = offset < self._next.offset
         count = 0
         for extent in self._extents:
@@ -214,7 +217,7 @@ class Journal:
     def write(self, position: Position, record: Record) -> None:
         """Write a record at the position from :meth:`allocate`, and sync it.
 
-        Raises :exc:`OSError`.
+        Raises :exc:`OSError` on a disk error.
         """
         entries = record.entries
         hard = record.hard_state
@@ -271,10 +274,10 @@ class Journal:
         return [each for each in self._extents if each.end > low and each.first < high]
 
     def read(self, index: int) -> Sequence[bytes]:
-        """Return the encoded entries from ``index`` to the end of the record that holds it.
+        """Return the encoded entries from ``index`` to the end of the record that holds that entry.
 
-        The result is empty if the journal does not have that entry.  Raises :exc:`StoreDamaged` or
-        :exc:`OSError`.
+        The result is empty if the journal does not have the entry.  Raises :exc:`StoreDamaged` if
+        the record is corrupt, or :exc:`OSError` on a disk error.
         """
         place = bisect_right(self._extents, index, key=lambda each: each.first) - 1
         if place < 0 or index >= self._extents[place].end:
@@ -285,9 +288,9 @@ class Journal:
         return self._last_read[1].entries[index - extent.first : extent.end - extent.first]
 
     def load(self, extent: Extent) -> Record:
-        """Read a record from disk.  Safe in any thread.
+        """Read a record from disk.  This can be called from any thread.
 
-        Raises :exc:`StoreDamaged` or :exc:`OSError`.
+        Raises :exc:`StoreDamaged` if the record is corrupt, or :exc:`OSError` on a disk error.
         """
         found = self._read(extent.position)
         if found is None:
@@ -300,8 +303,8 @@ class Journal:
     def recover(self) -> Iterator[tuple[Position, Record]]:
         """Yield the records that were written after the database's checkpoint.
 
-        The caller must :meth:`add` each record before it takes the next.  Raises
-        :exc:`StoreDamaged` or :exc:`OSError`.
+        The caller must pass each record to :meth:`add` before it asks for the next record.  Raises
+        :exc:`StoreDamaged` if a record is missing, or :exc:`OSError` on a disk error.
         """
         while (found := self._find_next()) is not None:
             yield found
@@ -309,7 +312,10 @@ class Journal:
         self._check_end()
 
     def _places_of_next(self) -> list[Position]:
-        """Return the next record's possible positions: after the last one, or wrapped around."""
+        """Return the positions where the next record could be.
+
+        It follows the previous record, or starts on the second page if the journal wrapped around.
+        """
         offsets = dict.fromkeys((self._next.offset, PAGE))
         return [Position(self._next.sequence, offset) for offset in offsets]
 
@@ -321,7 +327,7 @@ class Journal:
         return None
 
     def _check_end(self) -> None:
-        """Check that the file has no valid record beyond the one at which recovery stopped.
+        """Check that no valid record follows the point where recovery stopped.
 
         Each record is synced before the next is written, so a crash cannot leave a gap in the
         sequence numbers.  A gap means that the file is corrupt, and that acknowledged writes are
@@ -341,9 +347,9 @@ class Journal:
                     )
 
     def find_incomplete(self) -> Position | None:
-        """Return the position of a torn or corrupt record after the recovered ones, if any.
+        """Return the position of a torn or corrupt record after the last valid record, or None.
 
-        Raises :exc:`OSError`.
+        Raises :exc:`OSError` on a disk error.
         """
         for position in self._places_of_next():
             page = self.file.read(position.offset, PAGE)

@@ -14,19 +14,21 @@ from uring.raft_node.store.manifest import find_torn_record
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
-"""The maximum size of LevelDB's memtable. uring normally flushes long before it is full, because
-writers block if it fills up while the previous memtable is still being flushed."""
+"""The maximum size in bytes of LevelDB's memtable.  The node normally flushes the memtable long
+before it is full.  Otherwise writers could block, because a full memtable has to wait until the
+previous one is flushed."""
 MERGED_BYTES = 16 * MIB
-"""The bytes of values compacted in one step.  LevelDB needs about as much free disk space."""
+"""The total size in bytes of the values that one step of a manual compaction covers.  LevelDB needs
+about that much free disk space for the step."""
 SEEKS_AFTER_MISS = 16
-"""After a cursor step fails to reach the wanted key, :func:`seek_all` uses only seeks for this many
-keys, because they are probably far apart too."""
+""":func:`seek_all` tries ``cursor.next()`` before a seek.  If that misses the wanted key, the keys
+are probably far apart, so it seeks directly for this many keys."""
 END = b"\xff"
 """A sentinel that sorts after every key in the database."""
 
 
 class Cursor(Protocol):
-    """plyvel's raw iterator, which raises an error whenever a move hits a corrupt block.
+    """plyvel's raw iterator, which raises an error whenever it reaches a corrupt block.
 
     Never use plyvel's ordinary iterators.  If no key follows a corrupt block, they stop without an
     error, so the block's keys would appear not to exist.
@@ -42,7 +44,7 @@ class Cursor(Protocol):
 
 
 class Readable(Protocol):
-    """The read methods of a plyvel database or snapshot. plyvel has no type annotations."""
+    """The read methods of a plyvel database or snapshot, with the annotations that plyvel lacks."""
 
     def get(self, key: bytes, /, *, verify_checksums: bool) -> bytes | None: ...
     def raw_iterator(
@@ -67,13 +69,14 @@ class LevelDB(Readable, Protocol):
 
 
 def open_database(path: Path, *, create: bool = False) -> LevelDB:
-    """Open a LevelDB database in the state of its last flush, or ``create`` a new one.
+    """Open a LevelDB database as of its last flush, or make a new one if ``create`` is true.
 
-    Raises :exc:`plyvel.Error`, :exc:`OSError` or
-    :exc:`uring.raft_node.store.failures.StoreDamaged`.
+    Raises :exc:`plyvel.Error`, :exc:`OSError` or :exc:`uring.raft_node.store.failures.StoreDamaged`
+    if the database is unreadable or corrupt.
     """
     if create:
-        path.mkdir(DIRECTORY_MODE, exist_ok=True)  # LevelDB has no option for file permissions
+        # Create the directory here to make it private.  LevelDB has no option for file permissions.
+        path.mkdir(DIRECTORY_MODE, exist_ok=True)
     # Discard LevelDB's write-ahead log.  It is never synced, so any part of it may be missing after
     # a power cut, and LevelDB cannot always detect that.  Nothing is lost, because uring's own
     # journal has everything that was not flushed.
@@ -90,22 +93,23 @@ def open_database(path: Path, *, create: bool = False) -> LevelDB:
         create_if_missing=create,
         error_if_exists=create,
         paranoid_checks=True,
-        # A smaller memtable is used to fill a new database, for example from a snapshot.
+        # Use a smaller memtable while filling a new database, for example from a snapshot.
         write_buffer_size=16 * MIB if create else WRITE_BUFFER,
         lru_cache_size=32 * MIB,
         bloom_filter_bits=10,
-        block_size=1024,  # small, because every read checksums a whole block
+        # Keep blocks small, because every read verifies the checksum of a whole block.
+        block_size=1024,
         compression=None,
     )
-    # LevelDB has switched to a new MANIFEST without syncing the directory.  Without this sync, a
-    # power cut could bring back the old MANIFEST, along with the unsynced write-ahead logs that
-    # were deleted above.
+    # Opening made LevelDB switch to a new MANIFEST file, but LevelDB does not sync the directory.
+    # Without this sync, a power cut could bring back the old MANIFEST, along with the unsynced
+    # write-ahead logs that were deleted above.
     sync_directory(path)
     return db
 
 
 def read(db: Readable, key: bytes) -> bytes | None:
-    """Return the value at ``key`` with its block checksum verified, or None."""
+    """Return the value at ``key``, or None.  The read verifies the block's checksum."""
     return db.get(key, verify_checksums=True)
 
 
@@ -115,12 +119,12 @@ def open_cursor(db: Readable, *, fill_cache: bool = True) -> AbstractContextMana
 
 
 def key_at(cursor: Cursor) -> bytes:
-    """Return the key at ``cursor``, or :data:`END` if it has passed the last one."""
+    """Return the key at ``cursor``, or :data:`END` if the cursor is past the last key."""
     return cursor.key() if cursor.valid() else END
 
 
 def step_back(cursor: Cursor) -> bytes:
-    """Move ``cursor`` to the previous key, and return it, or b"" if there is none."""
+    """Move ``cursor`` to the previous key and return that key, or b"" if there is none."""
     if cursor.valid():
         cursor.prev()
     else:
@@ -137,13 +141,17 @@ def walk(cursor: Cursor, start: bytes, stop: bytes) -> Iterator[bytes]:
 
 
 def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
-    """Yield the value or None for each of the sorted ``keys``, using one cursor for all."""
+    """Yield the value of each of the sorted ``keys``, or None for a missing key.
+
+    All keys are read with the same cursor.
+    """
     with open_cursor(db) as cursor:
         found = b""
         number_to_try = 1
         for number, key in enumerate(keys):
             if b"" < found < key and number >= number_to_try:
-                # Try a step first: keys are often adjacent, and a step costs a fifth of a seek.
+                # Try next() before seeking, because keys are often adjacent and next() is five
+                # times as fast.
                 cursor.next()
                 found = key_at(cursor)
                 if found < key:
@@ -157,18 +165,22 @@ def seek_all(db: Readable, keys: Iterable[bytes]) -> Iterator[bytes | None]:
 def flush(db: LevelDB) -> None:
     """Make all earlier writes durable by flushing the memtable, and block until that is done.
 
-    If a crash interrupts the flush, a prefix of the written batches survives.  LevelDB fills and
-    flushes memtables in order, and never splits a batch between two of them.
+    If a crash interrupts the flush, the batches up to some point survive and all later batches are
+    lost.  This holds because LevelDB flushes memtables in order, and never splits a batch between
+    two memtables.
     """
-    # LevelDB has no flush call, but compacting an empty key range flushes the memtable.  A failure
-    # is reported only by the next write, so follow it with an empty batch.
+    # LevelDB has no flush call, but compacting an empty key range flushes the memtable.  Only the
+    # next write reports whether the flush failed, so write an empty batch afterwards.
     db.compact_range(start=b"\xff\xfe", stop=b"\xff\xff")
     with db.write_batch():
         pass
 
 
 def end_of_part(db: Readable, start: bytes, stop: bytes) -> bytes:
-    """Return the key that ends about MERGED_BYTES of values from ``start``, at most ``stop``."""
+    """Return the end of a key range that begins at ``start`` and holds about MERGED_BYTES.
+
+    The result is never greater than ``stop``.
+    """
     size = 0
     with open_cursor(db, fill_cache=False) as cursor:
         for key in walk(cursor, start, stop):

@@ -42,16 +42,16 @@ from uring.raft_node.store.records import (
 WINDOW_BYTES = 6 << 20
 """The memory limit for the cache of the newest log entries, including their encoded form."""
 STORED_BYTES = 1 << 20
-"""How many bytes of the newest entries a flush copies into the database.  After a restart, the node
-needs them to catch up followers that are slightly behind.  A running node can also read older
-entries from the journal."""
+"""How many bytes of the newest log entries a flush copies from the journal into the database.
+After a restart, the node needs these entries for followers that are slightly behind.  Until a
+restart, it can also read older entries from the journal."""
 
 _log = Logger(namespace="uring.store")
 
 
 @define(eq=False)
 class LogFlush:
-    """The log's share of a database flush.  Created by :meth:`LogStore.flush`."""
+    """The part of a database flush that concerns the Raft log; see :meth:`LogStore.flush`."""
 
     _store: LogStore
     _boundary: int
@@ -60,10 +60,10 @@ class LogFlush:
     _extents: Sequence[Extent]
     """The journal records whose entries must be copied into the database."""
     _compacted: int
-    """The last index whose entry is deleted from the database by this flush."""
+    """This flush deletes the log entries up to this index from the database."""
 
     def write(self, db: LevelDB) -> None:
-        """Write the entries and the checkpoint to ``db`` without syncing.  Safe in any thread.
+        """Write the entries and the checkpoint to ``db`` without syncing, from any thread.
 
         Everything goes into one batch, because LevelDB can flush on its own between two batches.
         If a crash left the new entries on disk without the new checkpoint, the log would be
@@ -99,12 +99,13 @@ class LogStore:
     _boundary: tuple[int, int] = field(default=(0, 0), init=False)
     """The index and the term of the last compacted entry."""
     _stored_boundary: tuple[int, int] = field(default=(0, 0), init=False)
-    """The index and term just before the database's first entry.  The journal may still hold older
-    entries."""
+    """The index and term of the entry that precedes the first entry in the database.  The journal
+    may still hold older entries."""
     _window: EntryWindow = field(init=False)
     _stored: int = field(default=0, init=False)
     """The last index that is in the database, or will be once the running flush finishes."""
-    # What the last index and the hard state will be once all prepared batches are written.
+    # The values that the last index and the hard state will have once all jobs from prepare() have
+    # finished.
     _next_last: int = field(default=0, init=False)
     _next_hard_state: HardState = field(factory=HardState, init=False)
 
@@ -116,7 +117,7 @@ class LogStore:
     def load(self, checkpoint: Checkpoint) -> None:
         """Recover and verify the log from the database and the journal.
 
-        Raises :exc:`StoreFailed`.
+        Raises :exc:`StoreFailed` if the log is corrupt or cannot be read.
         """
         with self.database.health:
             self.begin(checkpoint)
@@ -182,7 +183,8 @@ class LogStore:
     def term(self, index: int) -> int:
         """Return the term of the entry at ``index``.
 
-        Raises :exc:`Compacted`, :exc:`Unavailable` or :exc:`StoreFailed`.
+        Raises :exc:`Compacted` if the entry was compacted, :exc:`Unavailable` if it is past the end
+        of the log, or :exc:`StoreFailed` on a disk error.
         """
         if index == self._boundary[0]:
             return self._boundary[1]
@@ -197,8 +199,9 @@ class LogStore:
     def entries(self, low: int, high: int, max_bytes: int) -> list[Entry]:
         """Return the entries with ``low <= index < high``, limited to ``max_bytes`` of data.
 
-        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted`,
-        :exc:`Unavailable` or :exc:`StoreFailed`.
+        The first entry is returned even if it exceeds the limit.  Raises :exc:`Compacted` if the
+        range starts before the log, :exc:`Unavailable` if it extends past the end, or
+        :exc:`StoreFailed` on a disk error.
         """
         if low <= self._boundary[0]:
             raise Compacted(low)
@@ -214,7 +217,10 @@ class LogStore:
         return found
 
     def snapshot(self) -> Snapshot:
-        """Return the newest snapshot.  Raises :exc:`SnapshotTemporarilyUnavailable`."""
+        """Return the newest snapshot.
+
+        Raises :exc:`SnapshotTemporarilyUnavailable` if it does not cover all compacted entries.
+        """
         snapshot = self._snapshot()
         if snapshot.meta.index < self._boundary[0]:
             raise SnapshotTemporarilyUnavailable
@@ -238,11 +244,12 @@ class LogStore:
     # -- writing -----------------------------------------------------------------------------
 
     def prepare(self, hard_state: HardState | None = None, entries: Sequence[Entry] = ()) -> Job:
-        """Return a job that durably writes the hard state and the entries of one Ready.
+        """Return a job that durably writes the hard state and the entries of one Raft ``Ready``.
 
         The entries overwrite the log from their first index on.  Raises
         :exc:`~uring.raft_node.store.journal.JournalFull` if the database must be flushed first,
-        :exc:`ValueError` if the entries do not continue the log, or :exc:`StoreFailed`.
+        :exc:`ValueError` if the entries do not continue the log, or :exc:`StoreFailed` if the store
+        has failed.
         """
         self.database.health.check()
         first = entries[0].index if entries else 0
@@ -277,11 +284,12 @@ class LogStore:
             self._window.extend(entries)
 
     def flush(self, boundary: int, stored: int) -> LogFlush:
-        """Prepare the log's share of a database flush.
+        """Prepare the part of a database flush that concerns the Raft log.
 
         Entries up to the index ``boundary`` are no longer needed.  Entries after the index
-        ``stored`` are copied into the database.  The rest will not survive a restart, so they must
-        already be applied to the state.  Raises :exc:`StoreFailed`.
+        ``stored`` are copied into the database.  Entries up to ``stored`` will not survive a
+        restart, so they must already be applied to the state.  Raises :exc:`StoreFailed` on a disk
+        error.
         """
         last = self.last_index()
         is_new = stored > self._stored_boundary[0]
@@ -289,8 +297,8 @@ class LogStore:
         extents = self.journal.extents(max(self._stored, place[0]) + 1, last + 1)
         self._stored = last
         checkpoint = Checkpoint(self.journal.position, self.hard_state, place, last)
-        # Delete entries only up to the previous flush's boundary.  Readers can still ask for later
-        # ones until this flush has finished, so the next flush deletes those.
+        # Delete only the entries that the previous flush compacted.  Readers can still ask for
+        # newer entries until this flush has finished, so deleting those is left to the next flush.
         compacted = self._stored_boundary[0]
         return LogFlush(self, boundary, checkpoint, [replace(each) for each in extents], compacted)
 
@@ -312,7 +320,7 @@ class LogStore:
             self._window.trim(boundary[0])
 
     def checkpoint_after(self, meta: SnapshotMeta) -> Checkpoint:
-        """Return the checkpoint of the empty log that follows the snapshot ``meta``.
+        """Return a checkpoint for an empty log that starts right after the snapshot ``meta``.
 
         No log write may be in flight.
         """
@@ -328,9 +336,9 @@ class LogStore:
         self.journal.restart()
 
     def trailing(self, bytes_max: int) -> int:
-        """Return the index that precedes the journal's newest ``bytes_max`` bytes of entries.
+        """Return the index after which the journal holds about ``bytes_max`` bytes of entries.
 
-        The result is rounded to a whole record, and is 0 if the journal holds less than that.
+        The result is rounded to a record boundary.  It is 0 if the whole journal holds fewer bytes.
         """
         extents = self.journal.extents(0, self.last_index() + 1)
         for extent in reversed(extents):
@@ -346,12 +354,15 @@ class LogStore:
         return sum(extent.size for extent in extents) + self.database.size(ENTRY, ENTRY_END)
 
     def forget_recent(self) -> None:
-        """Evict all entries from memory except the newest, which the next append needs."""
+        """Evict all cached entries except the newest entry, which the next append needs."""
         self._window.trim(self._window.end - 2)
         self.journal.release_memory()
 
     def use_state(self, snapshot: Callable[[], Snapshot]) -> None:
-        """Set the source of snapshots, and advance the commit index to the snapshot's index."""
+        """Set the function that returns the newest snapshot.
+
+        The commit index is raised to that snapshot's index if it is lower.
+        """
         self._snapshot = snapshot
         index = snapshot().meta.index
         if index > self.hard_state.commit:

@@ -46,7 +46,7 @@ class EntryWindow:
         self.end = end
 
     def extend(self, entries: Sequence[Entry]) -> None:
-        """Append ``entries``, first dropping any cached entries at or after their first index."""
+        """Append ``entries``, first dropping any cached entries from ``entries[0].index`` on."""
         first = entries[0].index
         if first <= self.start:
             self.reset(first)

@@ -32,11 +32,11 @@ _EDIT = re.compile(rb"(?s)(?=.{6}[\x01\x02])")
 
 
 def find_torn_record(path: Path) -> int | None:
-    """Return the offset of a MANIFEST's torn last record, or None if it has none.
+    """Return the offset of a MANIFEST's torn last record, or None if no record is torn.
 
-    Raises :exc:`StoreDamaged` for corruption that a power cut cannot explain.  Computing checksums
-    is slow in Python, so this does it only where a sector may be missing.  LevelDB verifies all of
-    them when it opens the file.
+    Raises :exc:`StoreDamaged` for corruption that a power cut cannot explain.  Checksums are slow
+    in Python, so they are verified only where a disk sector may be missing.  LevelDB verifies all
+    checksums anyway when it opens the file.
     """
     data = path.read_bytes()
     begin, end = _find_last_record(data)
@@ -75,7 +75,7 @@ def _find_last_record(data: bytes) -> tuple[int, int]:
 
 
 def _align(at: int) -> int:
-    """Skip the padding at a block's end, if ``at`` leaves no room for a fragment header."""
+    """Return ``at``, or the start of the next block if no fragment header fits at ``at``."""
     left = BLOCK - at % BLOCK
     return at + left if left < HEADER.size else at
 
@@ -104,16 +104,19 @@ def _skip_intact(data: bytes, at: int) -> int:
 
 
 def _lacks_sector(data: bytes, begin: int, end: int) -> bool:
-    """Return whether any sector's part of ``data[begin:end]`` is all zeros, as if never written."""
+    """Return whether ``data[begin:end]`` is all zeros within one of the disk sectors it spans.
+
+    That is how a sector looks if it was never written.
+    """
     starts = (begin, *range(begin - begin % SECTOR + SECTOR, end, SECTOR))
     return any(not data[at : min(at - at % SECTOR + SECTOR, end)].strip(b"\0") for at in starts)
 
 
 def _is_torn(data: bytes, at: int) -> bool:
-    """Return whether the invalid fragment at ``at`` can be explained by unwritten pages.
+    """Return whether the invalid fragment at ``at`` is a torn write, rather than corruption.
 
-    If not, it is corrupt.  A length that points past the end of the file does not prove a torn
-    write, because the length field itself may be corrupt.
+    The checksum is tried with every possible length, because the length field itself may be
+    corrupt.  A length that points past the end of the file therefore does not prove a torn write.
     """
     end = min(at - at % BLOCK + BLOCK, len(data))
     if at + HEADER.size > end:

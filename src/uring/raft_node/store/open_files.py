@@ -19,8 +19,8 @@ FILES_MAX = 64
 """The maximum number of files held open.  Newer files are preferred, because LevelDB deletes them
 soonest."""
 LARGE_BYTES = 4 << 20
-"""Files of at least this size are held open in preference to others.  They come from flushes;
-compactions write smaller files."""
+"""Files of at least this many bytes are held open in preference to smaller files.  LevelDB's
+flushes write such large files, whereas its compactions write smaller ones."""
 
 
 @define(eq=False)
@@ -31,10 +31,15 @@ class HeldFiles:
     _descriptors: dict[Path, int] = field(factory=dict, init=False)
 
     def update(self) -> None:
-        """Open new files and close deleted ones.  Closing frees their blocks, which can be slow."""
+        """Open LevelDB's new files, and close the files that it has deleted.
+
+        This can be slow, because closing a deleted file frees its disk blocks.
+        """
         wanted = self._wanted()
         for path in wanted - self._descriptors.keys():
-            with suppress(OSError):  # the file was just deleted, or descriptors have run out
+            # Opening fails if LevelDB has just deleted the file, or if the process is out of file
+            # descriptors.
+            with suppress(OSError):
                 self._descriptors[path] = os.open(path, os.O_RDONLY)
         for path in self._descriptors.keys() - wanted:
             os.close(self._descriptors.pop(path))

@@ -16,7 +16,8 @@ Stored = Callable[[bytes, bytes], Iterator[Item]]
 """A function that yields the stored items with ``start <= key < stop``, ignoring the overlay."""
 
 HIDDEN_KEYS = 16
-"""The minimum run of consecutive changed keys for which seeking past it beats skipping each key."""
+"""The minimum number of consecutive overridden keys for which an iteration seeks past them all.
+For fewer keys, skipping them one by one is faster."""
 
 
 @define(eq=False)
@@ -32,10 +33,14 @@ class Overlay:
     adds to this dict directly."""
     _sorted: _SortedChanges = field(factory=lambda: _SortedChanges(), init=False)
     _iterators: WeakSet[Iterator[Item]] = field(factory=WeakSet, init=False)
-    """The live iterators over ``_sorted``.  While any exist, it is copied before an update."""
+    """The live iterators over ``_sorted``.  If there are any, ``_sorted`` is copied before it is
+    updated, so that they do not see the update."""
 
     def iterate(self, stored: Stored, start: bytes, stop: bytes) -> Iterator[Item]:
-        """Yield the merged items with ``start <= key < stop``.  Later changes are not visible."""
+        """Yield the items with ``start <= key < stop``, with the overlay's changes applied.
+
+        Changes made after this call are not visible to the iterator.
+        """
         if self.unsorted:
             if self._iterators:
                 self._sorted = self._sorted.copy()
@@ -53,9 +58,9 @@ class _SortedChanges:
     _present: SortedList = field(factory=SortedList)
     """The changed keys that have a value, i.e. were not deleted."""
     _hidden: SortedDict = field(factory=SortedDict)
-    """Maps start to stop for key ranges in which a change overrides every stored key, so that
-    iterations can skip them.  The ranges never touch.  They stay valid because changes are never
-    removed from an overlay."""
+    """The *hidden* key ranges, as a mapping from start to stop.  Every stored key in such a range
+    is overridden by a change, so iterations skip the range.  The ranges never touch.  They stay
+    valid because changes are never removed from an overlay."""
 
     def copy(self) -> _SortedChanges:
         return _SortedChanges(dict(self._changes), self._present.copy(), self._hidden.copy())
@@ -106,7 +111,10 @@ class _SortedChanges:
             self._hide(run_start, stop)
 
     def _next_hidden(self, start: bytes, stop: bytes) -> tuple[bytes, bytes]:
-        """Return the first hidden range within the given one, or ``(stop, stop)`` if none."""
+        """Return the first range in ``_hidden`` that overlaps ``start`` to ``stop``.
+
+        Return ``(stop, stop)`` if there is none.
+        """
         if self._hidden:
             for each in self._hidden.islice(max(0, self._hidden.bisect_right(start) - 1)):
                 if each >= stop:
@@ -116,7 +124,7 @@ class _SortedChanges:
         return stop, stop
 
     def _hide(self, start: bytes, stop: bytes) -> None:
-        """Add a hidden range, merging it with any ranges that it overlaps or touches."""
+        """Add a key range to ``_hidden``, merging it with ranges that it overlaps or touches."""
         for each in self._hidden.irange(maximum=start, reverse=True):
             if self._hidden[each] >= start:
                 start = each

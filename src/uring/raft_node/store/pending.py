@@ -19,7 +19,8 @@ from uring.raft_node.store.state_cache import size_of
 from uring.raft_node.store.value_log import Value
 
 PENDING_BYTES = 2 << 20
-"""The size at which a generation is written to LevelDB.  That write takes about 12 ms."""
+"""A batch of pending changes is written to LevelDB once it reaches this many bytes.  The write
+takes about 12 ms."""
 
 
 @define(eq=False)
@@ -30,19 +31,22 @@ class Generation:
     appended: dict[bytes, Value] = field(factory=dict)
     """New append-only records.  They are visible to iterators, but not to lookups by key."""
     covered: Covered | None = None
-    """The last log entry that this generation covers.  None until the generation is sealed."""
+    """The last log entry whose changes are in this generation.  None until the generation is
+    sealed, i.e. closed to further commits."""
     is_empty: bool = True
-    """Whether there was no commit yet.  A commit that only advances the applied index counts."""
+    """True until the first commit is added, even a commit that only advances the applied index."""
     size: int = 0
-    """The total size of the committed records in bytes, including those since overwritten."""
+    """The total size in bytes of the records added, including records that were later
+    overwritten."""
     has_deletions: bool = False
     has_job: bool = False
-    """Whether a job exists to write this generation.  If not, it was sealed for a view, which
-    writes it only if the view is ever read."""
+    """Whether a disk job has been created to write this generation.  A generation that was sealed
+    for a ``StateView`` has no job.  The view writes the generation itself if it is ever read."""
     written: bool = False
     """Whether the generation has been written to LevelDB.  Any thread may set this."""
     on_written: list[Callable[[], None]] = field(factory=list)
-    """Callbacks to run after this generation is written, and before the next one is."""
+    """Callbacks to run after this generation is written, and before the next generation
+    is written."""
 
     def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, Value]) -> int:
         """Add the changes of one commit, and return their size."""
@@ -57,11 +61,14 @@ class Generation:
 
 @define(eq=False)
 class Pending:
-    """All unwritten changes: the open generation, and older ones that are being written."""
+    """All changes that are not yet in LevelDB, in batches called generations.
+
+    ``current`` receives new commits.  Older generations wait in ``writing``.
+    """
 
     current: Generation = field(factory=Generation)
     writing: deque[Generation] = field(factory=deque)
-    """The sealed generations, oldest first.  They stay here until they have been written."""
+    """The sealed (closed) generations, oldest first.  They stay here until they are in LevelDB."""
     size: int = field(default=0, init=False)
     """The total size of all generations in bytes."""
     _overlay: Overlay | None = field(default=None, init=False)
@@ -72,14 +79,18 @@ class Pending:
 
     @property
     def has_job(self) -> bool:
-        """Whether a job is writing generations.
+        """Whether a disk job is writing any of the generations.
 
-        Checking the oldest is enough, because a job always includes all older generations.
+        Checking the oldest generation is enough, because a job always includes all older
+        generations.
         """
         return bool(self.writing) and self.writing[0].has_job
 
     def has_deletions(self) -> bool:
-        """Return whether any key is deleted, which makes the write read neighbouring keys."""
+        """Return whether any pending change is a deletion.
+
+        Deletions make the LevelDB write slower, because it has to read the neighbouring keys.
+        """
         return any(each.has_deletions for each in (*self.writing, self.current))
 
     def add(self, writes: Mapping[bytes, bytes | None], appended: Mapping[bytes, Value]) -> None:
@@ -111,13 +122,14 @@ class Pending:
             written = self.writing.popleft().size
             self.size -= written
             self._outdated += written
-        # Discard the overlay once most of it has been written.  Waiting until then amortizes the
-        # cost: rebuilding it is cheaper than the writes that made it outdated.
+        # Discard the overlay once most of its changes are in LevelDB.  Discarding it sooner would
+        # mean rebuilding it too often.  At this point, a rebuild costs less than the writes that
+        # made the overlay outdated.
         if self._overlay is not None and self._outdated > self.size:
             self._overlay = None
 
     def clear(self) -> None:
-        """Discard all changes, including sealed ones that a thread was going to write."""
+        """Discard all changes, including generations that another thread was about to write."""
         for generation in self.writing:
             generation.written = True
         self.writing.clear()

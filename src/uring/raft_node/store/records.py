@@ -58,7 +58,7 @@ class Covered(Struct, frozen=True):
 
 @frozen
 class Checkpoint:
-    """The extent of the Raft log at the last database flush.  Later changes are in the journal."""
+    """The state of the Raft log at the last database flush.  Later changes are in the journal."""
 
     position: Position = Factory(Position)
     """The first journal record that is not reflected in the database.  Recovery starts here."""
@@ -81,7 +81,7 @@ def encode(key: bytes, value: object) -> bytes:
 
 
 def decode(key: bytes, record: bytes, kind: type[T]) -> T:
-    """Verify and decode a metadata record.  Raises :exc:`StoreDamaged`."""
+    """Decode a metadata record.  Raises :exc:`StoreDamaged` if it is corrupt."""
     content = record[_CRC_BYTES:]
     if record[:_CRC_BYTES] != zlib.crc32(key + content).to_bytes(_CRC_BYTES):
         raise StoreDamaged(f"checksum mismatch in record {key!r}")
@@ -94,7 +94,7 @@ def decode(key: bytes, record: bytes, kind: type[T]) -> T:
 def load(db: Readable, key: bytes, kind: type[T]) -> T | None:
     """Read and decode the metadata record at ``key``, or return None if there is none.
 
-    Raises :exc:`StoreDamaged`.
+    Raises :exc:`StoreDamaged` if the record is corrupt.
     """
     record = read(db, key)
     return None if record is None else decode(key, record, kind)

@@ -78,9 +78,10 @@ class _Tally:
     _hash: hashlib._Hash = field(factory=hashlib.sha256, init=False)
 
     def add(self, records: bytes, count: int) -> None:
-        """Count and hash a batch of records.
+        """Count and hash ``records``, which is the concatenation of ``count`` records.
 
-        Hashing them one by one would release the GIL for each record.
+        They are hashed together because hashing them one by one would release the GIL for each
+        record.
         """
         self.count += count
         self.length += len(records)
@@ -92,10 +93,10 @@ class _Tally:
 
 @define(eq=False)
 class SnapshotReader(StateView):
-    """Reads the state as of one applied index, as the chunks of a snapshot.
+    """Reads a snapshot of the state, as of one applied index, in chunks.
 
-    It can be used from any thread.  Reads raise :exc:`RuntimeError` once this node has installed
-    another snapshot.
+    The reader can be used from any thread.  Reads raise :exc:`RuntimeError` once this node has
+    installed another snapshot.
     """
 
     meta: SnapshotMeta
@@ -109,19 +110,22 @@ class SnapshotReader(StateView):
     def select(self, skipped: tuple[bytes, bytes], replaced: Mapping[bytes, bytes | None]) -> None:
         """Change what the snapshot contains.  Call this before reading the first chunk.
 
-        ``skipped`` becomes the omitted key range.  ``replaced`` overrides the values of single
-        keys, where None omits the key.
+        ``skipped`` is the key range to omit.  ``replaced`` overrides the values of single keys.  A
+        value of None omits the key.
         """
         self._skipped = DATA + skipped[0], DATA + skipped[1]
         self._replaced = {DATA + key: value for key, value in sorted(replaced.items())}
 
     def read(self, from_key: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
-        """Return the chunk at ``from_key`` and the next chunk's position, or None at the end.
+        """Return the chunk that starts at ``from_key``, and the next chunk's position.
 
-        ``from_key`` is b"" or a position returned by any reader at the same index, including a
-        previous leader's.  A chunk can be read more than once.  It has at most ``max_bytes``,
-        except that its first record is always included.  Raises :exc:`ValueError` for a key outside
-        the snapshot, or :exc:`StoreFailed`.
+        The position is None after the last chunk.  ``from_key`` is b"" for the first chunk, and
+        otherwise a position returned earlier.  It may come from another reader of the same
+        snapshot, even on a previous leader.  A chunk can be read more than once.  It has at most
+        ``max_bytes``, except that its first record is always included.
+
+        Raises :exc:`ValueError` for a key outside the snapshot, or :exc:`StoreFailed` on a disk
+        error.
         """
         start = from_key or SNAPSHOT_START
         if not SNAPSHOT_START <= start <= SNAPSHOT_END:
@@ -135,7 +139,8 @@ class SnapshotReader(StateView):
     def _advance(self, position: bytes, max_bytes: int) -> None:
         """Hash any unread records before ``position``.
 
-        A resumed transfer skips them, but the summary must cover the whole snapshot.
+        A resumed transfer does not read these records, but the snapshot's digest must cover all
+        records.
         """
         following: bytes | None = self._frontier
         while following is not None and self._frontier < position:
@@ -178,7 +183,10 @@ class SnapshotReader(StateView):
                     yield key, resolve(source.files, key, cursor.value())
 
     def summary(self) -> SnapshotSummary:
-        """Return the summary of the snapshot.  Raises :exc:`ValueError` before the last chunk."""
+        """Return the snapshot's record count, size and digest.
+
+        Raises :exc:`ValueError` if the last chunk has not been read yet.
+        """
         if not self._ended:
             raise ValueError("the snapshot was not read to its end")
         return self._tally.summary()
@@ -198,7 +206,8 @@ class SnapshotWriter:
     _tally: _Tally = field(factory=_Tally, init=False)
     _last: bytes = field(default=b"", init=False)
     _accepted: list[Item] = field(factory=list, init=False)
-    """The items of accepted chunks that have not been written to the database yet."""
+    """The keys and values that :meth:`accept` has buffered, but that are not in the
+    database yet."""
 
     @property
     def position(self) -> bytes:
@@ -206,12 +215,15 @@ class SnapshotWriter:
         return self._last + b"\x00" if self._last else b""
 
     def write(self, chunk: bytes) -> None:
-        """Validate a chunk and write it.  Raises :exc:`SnapshotRejected` or :exc:`StoreFailed`."""
+        """Validate a chunk and write it; see :meth:`accept` and :meth:`write_accepted`."""
         self.accept(chunk)
         self.write_accepted()
 
     def accept(self, chunk: bytes) -> None:
-        """Validate a chunk and buffer it in memory.  Raises :exc:`SnapshotRejected`."""
+        """Validate a chunk and buffer it in memory.
+
+        Raises :exc:`SnapshotRejected` if the chunk is truncated or its keys are out of order.
+        """
         items = split_chunk(chunk)
         for key, _ in items:
             if not max(self._last, SNAPSHOT_START) <= key < SNAPSHOT_END or key == self._last:
@@ -221,7 +233,7 @@ class SnapshotWriter:
         self._accepted += items
 
     def write_accepted(self) -> None:
-        """Write the buffered chunks to the new database.  Raises :exc:`StoreFailed`."""
+        """Write the buffered chunks to ``db.new/``.  Raises :exc:`StoreFailed` on a disk error."""
         if self._accepted:
             with self._health, self._open().write_batch(transaction=True) as batch:
                 for key, value in self._accepted:
@@ -231,8 +243,8 @@ class SnapshotWriter:
     def finish(self, expected: SnapshotSummary, meta: SnapshotMeta) -> None:
         """Verify the received snapshot against ``expected`` and ``meta``, and make it durable.
 
-        A snapshot that does not match is removed, and :exc:`SnapshotRejected` is raised.  Can also
-        raise :exc:`StoreFailed`.
+        If the snapshot does not match, remove it and raise :exc:`SnapshotRejected`.  Raises
+        :exc:`StoreFailed` on a disk error.
         """
         self.write_accepted()
         with self._health:
@@ -252,7 +264,7 @@ class SnapshotWriter:
         self.finished = True
 
     def complete(self, identity: Identity, checkpoint: Checkpoint) -> None:
-        """Add this node's own metadata to the new database, so that it can be swapped in."""
+        """Add this node's own metadata to the new database, so that it can replace the old one."""
         with self._health:
             db = self._open()
             complete(db, identity, checkpoint, self.place)
@@ -297,10 +309,10 @@ def split_chunk(chunk: bytes) -> list[Item]:
 def complete(
     db: LevelDB, identity: Identity, checkpoint: Checkpoint, place: tuple[int, int] = (0, 0)
 ) -> None:
-    """Write the metadata records that mark a new database as complete, and flush it.
+    """Write the metadata records that mark a new database as complete, and flush the database.
 
-    An interrupted flush keeps only a prefix of the batches, and this batch is the last.  If these
-    records exist after a crash, so does everything else.
+    These records are written last, and a crash never keeps a batch while losing an earlier one.  If
+    the records exist after a crash, all other data therefore exists too.
     """
     with db.write_batch(transaction=True) as batch:
         batch.put(FORMAT, encode(FORMAT, FORMAT_VERSION))
@@ -323,11 +335,12 @@ def swap_in(directory: Path) -> None:
 def repair(directory: Path) -> None:
     """Finish or roll back a :func:`swap_in` that a crash interrupted.
 
-    Raises :exc:`StoreDamaged`.
+    Raises :exc:`StoreDamaged` if neither the old nor a complete new database exists.
     """
     state, new, old = (directory / name for name in (DATABASE, DATABASE_NEW, DATABASE_OLD))
-    # The previous process may have been killed before it synced its renames.  Sync them now, or a
-    # power cut could undo them after new log entries have been written that depend on them.
+    # The previous process may have been killed before it synced its renames.  Sync the directory
+    # now.  Otherwise a power cut could undo the renames after this process has written log entries
+    # that depend on them.
     sync_directory(directory)
     if state.exists():
         # Remove the leftover db.new now: opening the database may need the disk space.

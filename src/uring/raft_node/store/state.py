@@ -48,13 +48,15 @@ from uring.raft_node.store.transaction import StateTransaction
 from uring.raft_node.store.view import StateView
 
 DELETED_AT_ONCE = 1000
-"""The maximum number of keys deleted in one batch.  Other writes block during a batch."""
+"""The maximum number of keys deleted in one batch.  It is limited because a batch blocks other
+writes."""
 LARGE, PENDING_MAX = 8, 24
-"""Backpressure thresholds, as multiples of ``gather_bytes``.  LARGE limits the pending changes that
-no thread is writing yet, and PENDING_MAX limits all pending changes.  PENDING_MAX leaves room for
-the largest possible entry plus some small ones."""
+"""Backpressure thresholds, as multiples of ``StateStore.gather_bytes``.  Commits should wait once
+the changes that no thread is writing yet reach LARGE, or once all pending changes reach
+PENDING_MAX.  PENDING_MAX leaves room for the largest possible log entry plus some small entries."""
 ROOM = 3
-"""Deferrable work should wait once the pending changes reach this multiple of ``gather_bytes``."""
+"""Work that can be postponed should wait while the pending changes take up this many times
+``StateStore.gather_bytes``, or more."""
 
 
 @define(eq=False)
@@ -96,7 +98,10 @@ class StateStore:
         return self.database.health
 
     def load(self) -> None:
-        """Read the applied index and the membership.  Raises :exc:`StoreFailed`."""
+        """Read the applied index and the membership from the database.
+
+        Raises :exc:`StoreFailed` if the database is corrupt or cannot be read.
+        """
         with self.health:
             installed = load(self.db, INSTALLED, tuple[int, int])
             if installed is None:
@@ -106,7 +111,8 @@ class StateStore:
             # Detect truncated tables at startup.  Looking up a key that does not exist makes
             # LevelDB open the tables of the latest flushes, which fails if one is truncated.
             read(self.db, COVERED + b"\xff")
-        # After opening, LevelDB contains only flushed changes.
+        # A freshly opened LevelDB contains only flushed changes, so the applied index is also
+        # durable.
         self.applied_index = self.synced_index = covered.index
         self.applied_term = covered.term
         self.cluster_version = covered.cluster_version
@@ -118,14 +124,15 @@ class StateStore:
     # -- reading ---------------------------------------------------------------------------------
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
+        """Return the value under ``key``, or None.  Raises :exc:`StoreFailed` on a disk error."""
         health = self.database.health
         records = self.cache.records
         if health.failure is not None:
             health.check()
         if key in records:
             return records[key]
-        with self.database.gate, health:  # the gate keeps a snapshot from being installed
+        # Holding the ``gate`` lock keeps a snapshot from replacing the database during the read.
+        with self.database.gate, health:
             for each in (self._pending.current, *reversed(self._pending.writing)):
                 if key in each.writes:
                     value = each.writes[key]
@@ -140,20 +147,21 @@ class StateStore:
 
         The result can be partial: once several MiB have been read from disk, the remaining keys are
         omitted.  Set ``for_update`` if the keys are about to be written (see
-        :meth:`Database.read_all`).  Raises :exc:`StoreFailed`.
+        :meth:`Database.read_all`).  Raises :exc:`StoreFailed` on a disk error.
         """
         cached = self.cache.records
         found = {key: cached[key] for key in keys if key in cached}
         if len(found) < len(keys):
             missing = [key for key in keys if key not in found]
-            if missing:  # can be empty if ``keys`` has duplicates
+            if missing:  # ``missing`` can still be empty here, if ``keys`` has duplicates.
                 found |= self._read(missing, for_update)
         return found
 
     def _read(self, keys: list[bytes], for_update: bool = False) -> dict[bytes, bytes | None]:
         """Read keys that missed the cache, and add the results to the cache."""
         found: dict[bytes, bytes | None] = {}
-        with self.database.gate, self.health:  # the gate keeps a snapshot from being installed
+        # Holding the ``gate`` lock keeps a snapshot from replacing the database during the read.
+        with self.database.gate, self.health:
             for each in (*self._pending.writing, self._pending.current):
                 found |= {key: each.writes[key] for key in filter(each.writes.__contains__, keys)}
             # Sorted reads are faster: adjacent keys share a block, or are close in the memtable.
@@ -168,7 +176,7 @@ class StateStore:
 
         ``start`` (inclusive) and ``stop`` (exclusive) optionally narrow the range.  Both are full
         keys, including the prefix.  Keys are read in chunks, so commits made during the iteration
-        may be visible.  Raises :exc:`StoreFailed`.
+        may be visible.  Raises :exc:`StoreFailed` on a disk error.
         """
         return self.iterate_range(*range_of(prefix, start, stop), with_values=True)
 
@@ -185,13 +193,14 @@ class StateStore:
         reading = self.database.reading
         cached = self.cache.records.get
         stored = partial(iterate_state, reading, with_values=with_values, cached=cached)
-        # Hold the gate, because installing a snapshot clears the pending changes.
+        # Hold the ``gate`` lock, because a disk thread clears the pending changes when it installs
+        # a snapshot.
         with self.database.gate, self.health:
             return self._pending.overlay().iterate(stored, start, stop)
 
     @property
     def snapshot_meta(self) -> SnapshotMeta:
-        """The applied index, its term and the membership of the current state."""
+        """The current state's applied index, applied term and membership."""
         return SnapshotMeta(self.applied_index, self.applied_term, self.conf_state)
 
     # -- writing ---------------------------------------------------------------------------------
@@ -219,10 +228,10 @@ class StateStore:
             self.member_addresses = transaction.addresses
         if transaction.cluster_version is not None:
             self.cluster_version = transaction.cluster_version
-        # If another batch is due while the disk thread is still writing, that thread is falling
-        # behind, so write from this thread too.  Large changes and deletions would block this
-        # thread for too long.  They are written here only as a last resort, if the caller has
-        # committed in spite of ``is_behind``.
+        # If the next batch is full while the disk thread is still writing the previous batch, the
+        # disk thread is falling behind.  Help it by writing from this thread too.  Large changes
+        # and deletions would block this thread for too long, so write them here only if the caller
+        # has ignored ``is_behind`` and kept committing.
         if pending.current.size >= self.gather_bytes and pending.has_job:
             is_quick = pending.size < LARGE * self.gather_bytes and not pending.has_deletions()
             if is_quick or was_behind:
@@ -232,7 +241,8 @@ class StateStore:
     def is_behind(self) -> bool:
         """Whether so many changes are pending that commits should wait for :meth:`write`.
 
-        One large commit that a thread is already writing does not hold up small commits.
+        Changes that a thread is already writing count only against the higher limit, so that one
+        large commit does not hold up small commits.
         """
         pending = self._pending
         unit = self.gather_bytes
@@ -245,18 +255,21 @@ class StateStore:
 
     @property
     def wants_write(self) -> bool:
-        """Whether enough changes have accumulated that the owner should call :meth:`write`."""
+        """Whether enough changes have accumulated that :meth:`write` should be called."""
         return self._pending.size >= self.gather_bytes and not self._pending.has_job
 
     def write(self) -> Job:
-        """Return the job that writes all pending changes to LevelDB.  Raises :exc:`StoreFailed`."""
+        """Return a job that writes all pending changes to LevelDB.
+
+        Raises :exc:`StoreFailed` if the store has already failed.
+        """
         generations = self._seal()
         for generation in generations:
             generation.has_job = True
         return Job(partial(self._writer.write, generations), self._forget_written)
 
     def _seal(self) -> list[Generation]:
-        """Close the current generation of changes, and return all that may still be unwritten."""
+        """Close the current batch of changes, and return all batches that may be unwritten."""
         self.health.check()
         if not self._pending.current.is_empty:
             members = self.conf_state, self.member_addresses
@@ -268,7 +281,7 @@ class StateStore:
     def write_all(self) -> None:
         """Write all pending changes to LevelDB in the calling thread.
 
-        Raises :exc:`StoreFailed`.
+        Raises :exc:`StoreFailed` on a disk error.
         """
         if self._pending.writing or not self._pending.current.is_empty:
             job = self.write()
@@ -278,8 +291,9 @@ class StateStore:
     def delete_range(self, start: bytes, end: bytes) -> Job:
         """Return a job that deletes the append-only keys with ``start <= key < end``.
 
-        The job first writes the pending changes.  LevelDB flushes batches in order, so a crash can
-        never keep the deletions but lose the commit that made the keys obsolete.
+        The job writes the pending changes first, because they may include the commit that made the
+        keys obsolete.  LevelDB flushes batches in order, so a crash can then never keep the
+        deletions but lose that commit.
         """
         written = self.write()
 
@@ -292,7 +306,7 @@ class StateStore:
     def merge(self) -> Iterator[Job]:
         """Yield jobs that compact LevelDB range by range, to reclaim the space of deleted keys.
 
-        Each job must finish before the next one is taken.
+        Run each job to completion before asking for the next job.
         """
         start = DATA
 
@@ -308,7 +322,8 @@ class StateStore:
         return Job(self._writer.free_files)
 
     def _forget_written(self) -> None:
-        # A disk thread may be installing a snapshot, which clears the pending changes.
+        # Hold the ``gate`` lock, because a disk thread clears the pending changes when it installs
+        # a snapshot.
         with self.database.gate:
             self._pending.forget_written()
 
@@ -318,8 +333,8 @@ class StateStore:
         """Return a job that makes the current state durable and compacts the log.
 
         See :meth:`LogStore.flush` for the arguments.  The job can block on a LevelDB compaction, so
-        do not run it in the disk thread that writes the log.  Only one such job may be unfinished
-        at a time.  Raises :exc:`StoreFailed`.
+        do not run it in the disk thread that writes the log.  The job must finish before this
+        method is called again.  Raises :exc:`StoreFailed` on a disk error.
         """
         if self._is_syncing:
             raise RuntimeError("the previous job has not ended")
@@ -351,7 +366,7 @@ class StateStore:
         return Job(write, done)
 
     def store_identity(self, identity: Identity) -> None:
-        """Store the identity of the data directory durably.  Raises :exc:`StoreFailed`."""
+        """Durably store the directory's identity.  Raises :exc:`StoreFailed` on a disk error."""
         self._writer.flush(lambda db: db.put(IDENTITY, encode(IDENTITY, identity)))
 
     # -- views and snapshots ---------------------------------------------------------------------
@@ -369,19 +384,20 @@ class StateStore:
     def view(self) -> StateView:
         """Return a read-only view of the state as it is now.  The caller must close it.
 
-        This does not block: the view's first read writes the pending changes to LevelDB.
+        Creating the view does not block.  The view needs the pending changes to be in LevelDB, but
+        it writes them only on its first read.
         """
         view = StateView(self.database, self._writer_for_view())
         self._hold(view)
         return view
 
     def _writer_for_view(self) -> Callable[[], None]:
-        """Return a function, safe in any thread, that writes the changes pending at this moment."""
+        """Return a thread-safe function that writes the currently pending changes to LevelDB."""
         self._forget_written()
         return partial(self._writer.write, self._seal())
 
     def _hold(self, view: StateView) -> None:
-        """Have ``view`` take its LevelDB snapshot as soon as all sealed generations are written."""
+        """Have ``view`` take its LevelDB snapshot once the earlier changes are in LevelDB."""
         with self.database.gate, self.health:
             writing = self._pending.writing
             if writing and not writing[-1].written:
@@ -397,7 +413,7 @@ class StateStore:
         """Return a job that replaces the state with a received snapshot and empties the log.
 
         No log write may be in flight.  Raises :exc:`ValueError` if the snapshot is unfinished or
-        older than the state, or :exc:`StoreFailed`.
+        older than the state, or :exc:`StoreFailed` if the store has already failed.
         """
         self.health.check()
         if not writer.finished or writer.place[0] < self.applied_index:
@@ -411,7 +427,10 @@ class StateStore:
         return Job(write, lambda: self.log.restart(checkpoint))
 
     def _install(self) -> None:
-        """Swap in the new database, in a disk thread.  This blocks reads for about 20 ms."""
+        """Replace the database with the received snapshot.
+
+        This runs in a disk thread, and blocks reads for about 20 ms.
+        """
         self.health.check()
         with self._writer.closed(), self.health:
             self._installations += 1
@@ -429,11 +448,13 @@ class StateStore:
         # state, and must not be flushed into the new database.
         is_complete = self.log.first_index() > self.installed[0]
         if self.health.failure is None and is_complete and not self._is_syncing:
-            with contextlib.suppress(StoreFailed):  # safe: the next start replays the log
+            # A failure loses nothing, because the next start replays the log.
+            with contextlib.suppress(StoreFailed):
                 self.sync().write()
 
     def close(self) -> None:
         """Flush the state and close the database.  No thread may use the store afterwards."""
         self.flush_before_close()
         with self._writer.closed():
-            self.database.values.files = ()  # each file closes once no view refers to it
+            # Drop the value log's files.  Each file is closed once no view refers to it either.
+            self.database.values.files = ()

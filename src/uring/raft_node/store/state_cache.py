@@ -11,8 +11,8 @@ CACHE_BYTES = 128 << 20
 RECORDS_MAX = 170_000
 """The maximum number of cached records.  Resizing a larger dict would block the reactor."""
 ABSENT_MAX = 2048
-"""The maximum number of keys cached as nonexistent.  Without this limit, the keys of old locks
-would fill the cache."""
+"""The maximum number of keys cached as nonexistent.  Without this limit, the deleted keys of
+released locks would fill the cache."""
 RECORD_OVERHEAD = 128
 """The estimated memory overhead per record in bytes, on top of its key and value."""
 
@@ -21,8 +21,9 @@ RECORD_OVERHEAD = 128
 class RecordCache:
     """A record cache with first-in, first-out eviction.
 
-    Every put has to read the key's old record.  Reading it from LevelDB takes longer than the rest
-    of the put, and frequent reads also make LevelDB compact its tables more often.
+    The cache matters because every put has to read the key's old record.  Reading that record from
+    LevelDB takes longer than the rest of the put, and frequent reads also make LevelDB compact its
+    tables more often.
     """
 
     limit: int = CACHE_BYTES
@@ -41,14 +42,15 @@ class RecordCache:
             absent = [key for key, value in writes.items() if value is None]
             if len(absent) <= ABSENT_MAX:
                 self._absent += absent
-            else:  # too many to cache: they would be evicted immediately
+            # Do not cache this many nonexistent keys, because they would be evicted immediately.
+            else:
                 self._evict([key for key in absent if key in self.records])
                 writes = {key: value for key, value in writes.items() if value is not None}
         self._store(writes)
         self._keep_limits()
 
     def add(self, key: bytes, value: bytes | None) -> None:
-        """Cache one record after a miss.  Faster than :meth:`update`, but ``key`` must be new."""
+        """Cache one record, faster than :meth:`update`.  ``key`` must not be cached already."""
         self.records[key] = value
         self._size += len(key) + len(value or b"") + RECORD_OVERHEAD
         if value is None:
@@ -63,12 +65,12 @@ class RecordCache:
 
     def _store(self, writes: Mapping[bytes, bytes | None]) -> None:
         """Store records, and keep ``_size`` equal to the size of all records."""
-        # Subtract the values being replaced.
+        # Subtract the size of the values that are about to be replaced.
         self._size -= size_of((), map(self.records.get, writes))
         count_before = len(self.records)
         self.records.update(writes)
-        # A dict keeps insertion order, so the new keys are at the end.  Keys that were already
-        # cached are already counted in ``_size``.
+        # Add the size of all new values, but only of the keys that were not cached before.  A dict
+        # keeps insertion order, so those keys are at the end.
         new_keys = list(islice(reversed(self.records), len(self.records) - count_before))
         self._size += size_of(new_keys, writes.values())
 
@@ -80,8 +82,8 @@ class RecordCache:
     def _evict_oldest(self) -> None:
         """Evict the oldest 1/64 of the records.
 
-        Evicting one at a time would be slow, because finding a dict's first key has to skip the
-        slots of all keys deleted before it.
+        Evicting one record at a time would be slow, because finding a dict's first key has to skip
+        the slots of all keys deleted before it.
         """
         count = len(self.records) // 64 + 1
         self._evict(list(islice(self.records, count)))

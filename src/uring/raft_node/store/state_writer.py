@@ -22,10 +22,11 @@ from uring.raft_node.store.value_log import open_values
 
 @define(eq=False)
 class DatabaseWriter:
-    """Performs all writes to a database.  Thread-safe; methods can raise :exc:`StoreFailed`.
+    """Performs all writes to a database.
 
-    To avoid deadlocks, locks are always taken in this order: ``_flushing``, ``_writing``, then the
-    database's ``view_gate`` and ``gate``.
+    The methods are thread-safe, and raise :exc:`StoreFailed` on a disk error.  To avoid deadlocks,
+    locks are always taken in this order: ``_flushing``, ``_writing``, then the database's
+    ``view_gate`` and ``gate``.
     """
 
     _database: Database
@@ -33,12 +34,13 @@ class DatabaseWriter:
     _deleted: bytes = field(default=b"", init=False)
     """All append-only keys before this key have been deleted by :meth:`delete`."""
     _flushing: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held during long jobs such as a flush, so that LevelDB is not closed under them."""
+    """The lock that keeps LevelDB from being closed during a long job, such as a flush."""
     _writing: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held while one batch is written.  Batches can be written while a flush is running."""
+    """The lock that is held while one batch is written.  It is separate from ``_flushing``, so that
+    batches can be written during a flush."""
 
     def write(self, generations: Iterable[Generation]) -> None:
-        """Write ``generations`` without syncing, skipping any that another thread has written."""
+        """Write batches of changes without syncing, skipping any that are already written."""
         for generation in generations:
             with self._writing:
                 if not generation.written:
@@ -64,7 +66,7 @@ class DatabaseWriter:
             self._deleted = end
 
     def _delete_batch(self, start: bytes, end: bytes, count: int) -> bool:
-        """Delete the first ``count`` keys of a range, and return whether there were any."""
+        """Delete the first ``count`` keys of a range, and return whether any were deleted."""
         database = self._database
         with self._writing:
             with open_cursor(database.db) as cursor:
@@ -87,19 +89,24 @@ class DatabaseWriter:
     ) -> None:
         """Call ``write``, then make everything written so far durable.
 
-        Do nothing if ``only_if()`` is false.  It is called under the lock that keeps a snapshot
-        from replacing the database, so its result stays valid during the flush.
+        Do nothing if ``only_if()`` returns False.  ``only_if`` is called under the lock that keeps
+        a snapshot from replacing the database, so its result stays valid during the flush.
         """
         with self._flushing, self._database.health:
             if only_if():
                 self._flush(write)
 
     def _flush(self, write: Callable[[LevelDB], None]) -> None:
-        """Call ``write`` and flush LevelDB, never making a pointer durable before its value."""
+        """Call ``write`` and flush LevelDB.
+
+        The value log is synced first, because LevelDB's pointers into the value log must never be
+        durable before the values that they point to.
+        """
         db = self._database.db
         values = self._database.values
-        # Sync the bulk of the values now, to keep the sync in _prepare_values() short.  During that
-        # second sync, new values are stored inline in LevelDB, which is more expensive.
+        # Sync most of the value log now, so that the second sync in _prepare_values() is short.
+        # While that second sync runs, new values have to be stored inline in LevelDB, which is more
+        # expensive.
         values.sync()
         self._held.update()
 
@@ -108,13 +115,13 @@ class DatabaseWriter:
         self._prepare_values()
         write(db)
 
-        # If LevelDB did flush, other threads have gone back to appending unsynced values to the
-        # value log.  Sync again before the explicit flush.
+        # If the write made LevelDB flush on its own, other threads have resumed appending unsynced
+        # values to the value log.  Sync the value log again before the explicit flush.
         self._prepare_values()
         flush(db)
 
-        # The flush has made the deletions of old keys durable.  Even after a crash nothing can
-        # point into their value files, so those can be removed.
+        # The flush has made the deletion of old keys durable.  The files that held their values can
+        # be removed, because LevelDB cannot point into them any more, even after a crash.
         with self._writing, self._database.gate:
             removed = values.end_flush(self._deleted)
         for file in removed:
@@ -134,7 +141,7 @@ class DatabaseWriter:
 
     @contextmanager
     def closed(self) -> Iterator[None]:
-        """Wait for other threads, close LevelDB, and lock them out during the ``with`` block."""
+        """Close LevelDB once no thread uses it, and block other threads in the ``with`` block."""
         database = self._database
         database.wait_for_seek()
         with self._flushing:

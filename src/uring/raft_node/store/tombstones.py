@@ -22,17 +22,18 @@ from attrs import define
 from uring.raft_node.store.leveldb import END, Cursor, key_at, step_back
 
 GAPS_MAX = 128
-"""The maximum number of gaps to remember.  It is small because every write checks all gaps."""
+"""The maximum number of gaps (ranges of deleted keys) to remember.  It is small because every write
+checks all gaps."""
 GAP_KEYS = 64
-"""The minimum number of adjacent deletions in one write that are remembered as a gap."""
+"""If one write deletes at least this many adjacent keys, their range is remembered as a gap."""
 SLOW_SECONDS = 0.0002
-"""An iterator step that takes longer than this has probably crossed a gap."""
+"""An iterator step that takes more seconds than this has probably skipped many deleted keys."""
 ENTRY_SECONDS = 0.2e-6
-"""The estimated time that LevelDB needs to skip one dead entry."""
+"""The estimated time in seconds that LevelDB needs to skip one deleted or overwritten entry."""
 BYTE_SECONDS = 5e-9
-"""An upper bound on the time that LevelDB needs to read and checksum one byte of a value."""
+"""The maximum time in seconds that LevelDB needs to read and checksum one byte of a value."""
 BACKWARD_COST = 16
-"""How many times slower an iterator skips dead entries backward than forward."""
+"""An iterator skips deleted entries this many times more slowly backward than forward."""
 
 
 class Gap(NamedTuple):
@@ -41,8 +42,9 @@ class Gap(NamedTuple):
     start: bytes
     stop: bytes
     entries: float
-    """The estimated number of dead entries in the gap.  Every slow crossing adds them again, so
-    frequently crossed gaps rank higher."""
+    """The estimated number of deleted or overwritten entries in the gap.  The estimate is added
+    again whenever an iterator crosses the gap slowly, so frequently crossed gaps are the last to be
+    forgotten."""
 
     @property
     def previous(self) -> bytes | None:
@@ -57,10 +59,10 @@ _ENTRIES = attrgetter("entries")
 
 @define(eq=False)
 class Gaps:
-    """The known gaps in a database.  An instance is valid until the next write to the database.
+    """The known gaps (ranges of deleted keys) in a database, valid until the next write.
 
-    Several threads may read and add gaps without locking.  If two add a gap at the same time, one
-    gap can be lost, which is harmless because a later scan finds it again.
+    Several threads may read and add gaps without locking.  If two threads add a gap at the same
+    time, one gap can be lost.  That is harmless, because a later scan finds the gap again.
     """
 
     _gaps: tuple[Gap, ...] = ()
@@ -111,24 +113,25 @@ class Gaps:
             known = self._from(start)
             entries = (perf_counter() - began) / ENTRY_SECONDS
             if known.stop <= key and known.entries > BACKWARD_COST * entries:
-                # Seeks keep landing before the known part of this gap.  They have cost enough to
-                # justify one slow backward step, which finds the gap's real start.
+                # Slow seeks keep starting just before the known gap, so the gap really begins
+                # earlier.  Find its real start by stepping backward.  That is slow too, but by now
+                # the seeks have cost more.
                 start = step_back(cursor) + b"\x00"
                 cursor.seek(key)
             self._add_if_slow(cursor, start, began, used)
         return key
 
     def _add_if_slow(self, cursor: Cursor, start: bytes, began: float, used: float) -> None:
-        """Record a gap from ``start`` to the cursor if skipping dead entries made the move slow.
+        """Record a gap from ``start`` to the cursor if skipping deleted keys made the move slow.
 
         Time spent in other threads or on reading a large value does not count.  ``began`` is the
-        ``perf_counter()`` before the move.  ``used`` is an earlier ``thread_time()``, which is too
-        expensive to call at every step.
+        ``perf_counter()`` just before the move.  ``used`` is a ``thread_time()`` from some earlier
+        point, because that clock is too expensive to read before every move.
         """
         seconds = min(perf_counter() - began, thread_time() - used)
         if seconds > SLOW_SECONDS and cursor.valid():
-            # Discount the time for reading the value.  Otherwise every large value would get a gap
-            # before it, and iterators would seek at every such key.
+            # Subtract the time for reading the value.  Otherwise every large value would be
+            # mistaken for a gap, and iterators would do a needless seek there.
             seconds -= len(cursor.value()) * BYTE_SECONDS
         if seconds > SLOW_SECONDS:
             self._add(Gap(start, key_at(cursor), seconds / ENTRY_SECONDS))
@@ -200,8 +203,8 @@ class Gaps:
     def put(self, keys: Sequence[bytes]) -> None:
         """Update the gaps for a write of the sorted ``keys``.
 
-        If keys are written inside a gap, only the parts before the first of them and after the last
-        of them remain gaps.
+        A gap that contains written keys is split.  Only the part before the first written key and
+        the part after the last written key remain gaps.
         """
         parts = []
         for gap in self._gaps:

@@ -14,8 +14,8 @@ from uring.raft_node.store.overlay import Item, Overlay
 from uring.raft_node.store.value_log import Value
 
 FEW_WRITES = 32
-"""Up to this many writes, checking each against an iteration's range is faster than building an
-overlay."""
+"""If a transaction has at most this many writes, an iteration first checks whether any write is in
+its key range.  That is faster than building an :class:`Overlay`."""
 
 
 class Store(Protocol):
@@ -29,7 +29,7 @@ class Store(Protocol):
 
 @define(eq=False)
 class StateTransaction:
-    """A set of changes that only the transaction's own reads can see until :meth:`commit`."""
+    """A set of changes to the state.  Until :meth:`commit`, only this transaction sees them."""
 
     _store: Store
     _cached: Mapping[bytes, bytes | None]
@@ -46,16 +46,16 @@ class StateTransaction:
     """A sorted index of ``writes``, built when an iteration first needs it."""
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the value under ``key``, or None.  Raises :exc:`StoreFailed`."""
+        """Return the value under ``key``, or None.  Raises :exc:`StoreFailed` on a disk error."""
         if key in self.writes:
             return self.writes[key]
         return self._cached[key] if key in self._cached else self._store.get(key)
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """See :meth:`uring.raft_node.store.state.StateStore.get_all`."""
-        # Guess whether the keys are about to be written.  Read-only queries use transactions too,
-        # but never write.  A log entry that is being applied has already written its session record
-        # by the time it reads the old values for its puts.
+        # Guess that the keys are about to be written if this transaction has written anything.
+        # Read-only queries never write.  A transaction that applies a log entry writes the entry's
+        # session record first, before it reads the old values for its puts.
         is_update = bool(self.writes)
         found = self._store.get_all(keys, for_update=is_update)
         for key in found.keys() & self.writes.keys():
@@ -77,9 +77,10 @@ class StateTransaction:
     def append(self, key: bytes, value: Value) -> None:
         """Store ``value`` under a new append-only key.
 
-        The key can be read by iterators, views and snapshots, but not by :meth:`get`.  It must
-        start with ``c`` and sort after all earlier append-only keys.  The value must not start with
-        the byte 255, which marks a pointer (see :mod:`uring.raft_node.store.value_log`).
+        The key must start with ``c`` and sort after all earlier append-only keys.  It can be read
+        by iterators, views and snapshots, but not by :meth:`get`.  The value must not start with
+        the byte 255, which marks a pointer into the value log (see
+        :mod:`uring.raft_node.store.value_log`).
         """
         self.appended[key] = value
 
@@ -113,6 +114,6 @@ class StateTransaction:
         """Commit the changes as the result of applying the log up to ``applied_index``.
 
         Raises :exc:`ValueError` if the applied index would decrease, :exc:`RuntimeError` if a
-        snapshot was installed since the transaction began, or :exc:`StoreFailed`.
+        snapshot was installed since the transaction began, or :exc:`StoreFailed` on a disk error.
         """
         self._store.apply(self, applied_index, applied_term)

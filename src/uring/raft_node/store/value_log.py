@@ -4,10 +4,10 @@ LevelDB rewrites a value every time it compacts the table that holds it.  To avo
 values of append-only keys are written once, to files in ``db/``, and LevelDB stores only pointers
 to them.  Each file is named after its first key.
 
-The invariant is that a pointer never becomes durable before its value, or a power cut would leave
-it dangling.  The files are therefore synced before each LevelDB flush.  A value that is written
-between that sync and the start of the flush could still be included in the flush, so it is stored
-inline in LevelDB or, if it is large, synced immediately.
+A pointer must never become durable before its value, or a power cut would leave the pointer
+dangling.  The files are therefore synced before each LevelDB flush.  Values written between that
+sync and the start of the flush need extra care, because the flush could still include their
+pointers.  Such values are stored inline in LevelDB or, if they are large, synced immediately.
 """
 
 from __future__ import annotations
@@ -35,22 +35,25 @@ from uring.raft_node.store.records import APPENDED, APPENDED_END
 from uring.raft_node.store.state_cache import RECORD_OVERHEAD
 
 FILE_BYTES = 16 << 20
-"""The size at which the value log starts a new file, after the next flush."""
+"""Once a value file has this many bytes, a new file is started after the next flush."""
 SMALL_FILE_BYTES, SMALL_FILES = 1 << 20, 8
-"""A short value log is split into about SMALL_FILES files of at least SMALL_FILE_BYTES each.  Space
-is reclaimed only by deleting whole files, so with one large file the log could grow to several
-times the size that it needs."""
+"""A small value log is split into about SMALL_FILES files of at least SMALL_FILE_BYTES each.  Space
+is reclaimed only by deleting whole files, so a single large file could hold several times more data
+than is still needed."""
 UNFLUSHED_BYTES = WRITE_BUFFER // 2
 """LevelDB should be flushed once this many bytes were written to it since the last flush."""
 INLINE_BYTES = 4 << 20
-"""The most bytes of values per batch that are stored inline in LevelDB.  Large values are costly
-there: LevelDB keeps several copies in memory, and rereads a whole value whenever a small key in the
-same block is read."""
+"""The maximum total size of the values that one batch stores directly in LevelDB, instead of in the
+value log.  Large values are costly in LevelDB: it keeps several copies in memory, and rereads a
+whole value whenever a small key in the same block is read."""
 WRITE_BYTES = 1 << 20
-"""The approximate size of each write to a value file.  Small values are joined up to this size.  A
-very large value goes to the disk one part at a time, because a journal sync has to wait for all
-writes already queued on the disk.  The size is below 2 MiB, from which malloc would request fresh
-pages from the kernel for every part."""
+"""The approximate size in bytes of each write to a value file.
+
+Small values are combined into writes of this size.  A very large value is written and synced in
+parts of this size, because a journal sync has to wait for all writes already queued on the disk.
+The size stays below 2 MiB, because malloc would request fresh pages from the kernel for every part
+that large.
+"""
 SUFFIX = ".values"
 MARK = b"\xff"
 """The first byte of every pointer.  Values of append-only keys must not start with this byte."""
@@ -77,14 +80,14 @@ def pieces_of(value: Value) -> Iterator[bytes]:
 
 
 class ValueFile:
-    """One file of the value log.  It stays open until neither the log nor any view refers to it."""
+    """One file of the value log.  It is closed when this object is garbage collected."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.first = bytes.fromhex(path.name.removesuffix(SUFFIX))
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o666)
         self.size = os.fstat(self._descriptor).st_size
-        # The synced size, or -1 if even the file's name is not durable yet.
+        # The number of bytes that are durable, or -1 if even the file's name is not durable yet.
         self.synced = self.size or -1
         weakref.finalize(self, os.close, self._descriptor).atexit = False
 
@@ -92,12 +95,12 @@ class ValueFile:
         end = self.size + len(data)
         while self.size < end:
             self.size += os.pwrite(self._descriptor, data[self.size - end :], self.size)
-        # Start writeback now.  If dirty pages piled up until the next sync, writing them all at
-        # once would delay the journal's syncs.
+        # Make the kernel start writing the data now.  If dirty pages piled up until the next sync,
+        # writing them all together would delay the journal's syncs.
         os.posix_fadvise(self._descriptor, end - len(data), 0, os.POSIX_FADV_DONTNEED)
 
     def wait_for_disk(self) -> None:
-        """Block until the contents are on disk.  Unlike :meth:`sync`, skip the directory entry."""
+        """Sync the file's contents.  Unlike :meth:`sync`, do not sync its directory."""
         os.fdatasync(self._descriptor)
 
     def sync(self) -> None:
@@ -109,7 +112,7 @@ class ValueFile:
             self.synced = size
 
     def read(self, pointer: bytes) -> bytes:
-        """Read and verify the value that ``pointer`` refers to.  Raises :exc:`StoreDamaged`."""
+        """Return the value at ``pointer``.  Raises :exc:`StoreDamaged` on a checksum mismatch."""
         _, offset, length, checksum = _POINTER.unpack(pointer)
         value = os.pread(self._descriptor, length, offset)
         if crc32(value) != checksum:
@@ -131,15 +134,16 @@ class ValueLog:
     _flushing: int = field(default=0, init=False)
     """The value of ``_unflushed`` when the running flush began."""
     _logs: set[Path] | None = field(default=None, init=False)
-    """LevelDB's write-ahead log files when the running flush began.  None if no flush is running,
-    or if it can no longer include new writes."""
+    """The paths of LevelDB's write-ahead logs when the running flush began.  While this is set, new
+    writes may become part of that flush.  It is None if no flush is running, or once LevelDB has
+    switched to a new write-ahead log."""
 
     @property
     def wants_flush(self) -> bool:
         """Whether it is time to flush LevelDB.
 
-        Waiting longer would risk that LevelDB flushes on its own, or that syncing the value log
-        takes too long.
+        If the flush is delayed further, LevelDB may flush on its own, or syncing the value log may
+        take too long.
         """
         unsynced = self.files[-1].size - self.files[-1].synced
         return self._unflushed > UNFLUSHED_BYTES or unsynced > 2 * UNFLUSHED_BYTES
@@ -147,14 +151,15 @@ class ValueLog:
     def store(self, values: Mapping[bytes, Value], size: int) -> Iterable[tuple[bytes, bytes]]:
         """Store values of append-only keys, and return the items to write to LevelDB for them.
 
-        Each item holds either a pointer or the value itself.  ``size`` is the size in bytes of the
-        other changes in the same batch.
+        Each item holds either a pointer into the value log or the value itself.  ``size`` is the
+        size in bytes of the other changes in the same LevelDB batch.
         """
         if self._logs is not None and not self._logs.issuperset(self._path.glob("*.log")):
             # LevelDB has switched to a new write-ahead log, so later writes are not part of the
             # running flush.
             self._logs = None
-        last_resort = UNFLUSHED_BYTES * 3 // 2  # beyond this, LevelDB may soon flush on its own
+        # With more unflushed bytes than this, LevelDB may soon flush on its own.
+        last_resort = UNFLUSHED_BYTES * 3 // 2
         may_be_flushed = self._logs is not None or self._unflushed > last_resort
         stored: list[tuple[bytes, bytes]] = []
         if may_be_flushed and (inline := sum(map(len, values.values()))) <= INLINE_BYTES:
@@ -196,7 +201,8 @@ class ValueLog:
 
     def sync(self) -> None:
         """Make all values durable."""
-        self.files[-1].sync()  # a new file is started only after the previous one is synced
+        # Only the last file can be unsynced, because a new file is started only after a sync.
+        self.files[-1].sync()
 
     def begin_flush(self) -> None:
         """Stop adding unsynced values to the files until LevelDB has started its flush.
@@ -209,7 +215,8 @@ class ValueLog:
     def end_flush(self, deleted: bytes) -> Files:
         """Finish a flush, and return the files that the caller must remove from disk.
 
-        These are the files whose keys all sort before ``deleted``.
+        All keys before the key ``deleted`` have been deleted.  Files that hold only values of such
+        keys are obsolete.
         """
         self._logs = None
         self._unflushed -= self._flushing
@@ -222,8 +229,9 @@ class ValueLog:
 def open_values(path: Path, db: Readable) -> ValueLog:
     """Open the value log of a database that was just opened.
 
-    A file that starts after LevelDB's newest append-only key is removed, because a crash has lost
-    all pointers to it.  Raises :exc:`StoreDamaged` or :exc:`OSError`.
+    A file is removed if its first key sorts after LevelDB's newest append-only key, because a crash
+    has then lost all pointers into that file.  Raises :exc:`StoreDamaged` if the newest value is
+    missing or corrupt, or :exc:`OSError` on a disk error.
     """
     key, value = _newest(db)
     files = []
@@ -235,7 +243,8 @@ def open_values(path: Path, db: Readable) -> ValueLog:
             files.append(file)
     if not files:  # name the first file so that it sorts before every key
         files.append(ValueFile(path / f"{APPENDED[1:].hex()}{SUFFIX}"))
-    resolve(tuple(files), key, value)  # raises if the newest file is truncated
+    # Read the newest value as a check.  This raises StoreDamaged if its file is truncated.
+    resolve(tuple(files), key, value)
     return ValueLog(path, tuple(files))
 
 
@@ -252,7 +261,10 @@ def _newest(db: Readable) -> tuple[bytes, bytes]:
 
 
 def resolve(files: Files, key: bytes, value: bytes) -> bytes:
-    """Return ``value`` as read from LevelDB or, if it is a pointer, the value it points to."""
+    """Return the actual value of ``key``, given the ``value`` that LevelDB holds for it.
+
+    If ``value`` is a pointer, the actual value is read from the value log's ``files``.
+    """
     if not value.startswith(MARK) or not key.startswith(APPENDED):
         return value
     place = bisect_right(files, key[1:], key=lambda file: file.first) - 1

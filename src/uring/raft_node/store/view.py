@@ -18,23 +18,25 @@ class StateView:
     """A read-only, point-in-time view of the replicated state, usable from any thread.
 
     The first read blocks until all changes up to that point have been written to LevelDB.  Reads
-    can raise :exc:`StoreFailed`, and raise :exc:`RuntimeError` once a Raft snapshot has replaced
-    the state.
+    raise :exc:`StoreFailed` on a disk error, and :exc:`RuntimeError` once a Raft snapshot has
+    replaced the state.
     """
 
     _database: Database
     _write_pending: Callable[[], None]
-    """Writes the changes that were pending when the view was made, triggering :meth:`hold`."""
+    """A function that writes the changes that were pending when the view was created to LevelDB.
+    :meth:`hold` is called as soon as they are written."""
     _source: Source | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
     _in_use: threading.Lock = field(factory=threading.Lock, init=False)
-    """Held during each read, so that :meth:`close` cannot release the LevelDB snapshot."""
+    """The lock that keeps :meth:`close` from releasing the LevelDB snapshot during a read."""
 
     def hold(self) -> None:
         """Take this view's LevelDB snapshot.  The caller must hold ``Database.gate``."""
         if not self._is_closed:
             self._source = self._database.snapshot()
-        self._write_pending = lambda: None  # drop the reference to the pending changes
+        # Drop the reference to the pending changes, so that their memory can be freed.
+        self._write_pending = lambda: None
 
     def get(self, key: bytes) -> bytes | None:
         """Return the value under ``key``, or None."""
