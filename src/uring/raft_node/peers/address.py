@@ -21,15 +21,18 @@ _TCP_KINDS = frozenset({"tcp", "tcp4", "tcp6", "ssl"})
 ENDPOINT_KINDS = _TCP_KINDS | {"unix", "tls", "host", "systemd", "fd"}
 """The prefixes of Twisted endpoint strings.  They are never interpreted as host names."""
 BACKLOG = 1024
-"""The listen backlog.  With Twisted's default of 50, when a thousand clients reconnect at the same
-time, some of them wait seconds for the kernel to retry their connection."""
+"""The listen backlog.  Twisted's default of 50 is too small when a thousand clients reconnect at
+the same time: some would wait seconds for the kernel to retry their connection."""
 WILDCARDS = frozenset({"0.0.0.0", "::"})
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1", "": "127.0.0.1"}
 """Maps each wildcard address to the corresponding loopback address."""
 
 
 def parse(text: str) -> tuple[str, int]:
-    """Split "host:port" into the host, without brackets, and the port.  Raises ValueError."""
+    """Split "host:port" into the host, without brackets, and the port.
+
+    Raises ValueError if ``text`` does not have that form.
+    """
     match = _HOST_PORT.fullmatch(text)
     if match is None or int(match[2]) > 65535:
         raise ValueError(f"{text!r} is not an address; use host:port, for example 127.0.0.1:8080")
@@ -37,7 +40,9 @@ def parse(text: str) -> tuple[str, int]:
 
 
 def canonical(host: str) -> str:
-    """Normalize a host name or IP address to its form in certificates, for comparisons."""
+    """Normalize a host name or IP address, so that it can be compared with a
+    certificate's names.
+    """
     try:
         return str(ip_address(host.strip("[]")))
     except ValueError:
@@ -54,9 +59,9 @@ def _is_host_port(text: str) -> bool:
 
 
 def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
-    """Return a client endpoint for the address ``text``.  Raises ValueError."""
-    # Import lazily: these modules load TLS support, which would slow down the start of every
-    # command, because the command line imports this module.
+    """Return a client endpoint for the address ``text``.  Raises ValueError if it is invalid."""
+    # Import lazily, because these modules are slow to load (they import TLS support).  The command
+    # line imports this module, so every command would start more slowly.
     from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, clientFromString
 
     from uring.utils.runtime.twisted_hostnames import HostEndpoint
@@ -80,10 +85,11 @@ class Listener:
 
 
 def listener(reactor: Any, text: str) -> Listener:
-    """Return the :class:`Listener` for the address ``text``.  Raises ValueError.
+    """Return the :class:`Listener` for the address ``text``.  Raises ValueError if it is invalid.
 
-    ``ssl:`` endpoints are parsed here rather than by Twisted.  Twisted would start TLS before peer
-    connections on the same port could be told apart, and it cannot reload certificates.
+    ``ssl:`` endpoints are parsed here, because Twisted's own ``ssl:`` endpoint is unsuitable.  It
+    starts TLS before the node can tell peers from clients on the shared port, and it cannot reload
+    certificates.
     """
     if text.startswith("ssl:"):
         from uring.raft_node.peers.tls import Files
@@ -106,7 +112,7 @@ def _tcp(reactor: Any, host: str, port: int) -> IStreamServerEndpoint:
 
 
 def _escape_interface(text: str) -> str:
-    """Escape the colons of an IPv6 interface, which would otherwise separate arguments."""
+    """Escape the colons in an IPv6 ``interface=``, which Twisted would take for separators."""
     return _IPV6_INTERFACE.sub(
         lambda found: found[1].replace(":", "\\:") if isIPv6Address(found[1]) else found[0], text
     )
@@ -119,7 +125,7 @@ def _split(text: str) -> list[str]:
 
 
 def _arguments(text: str) -> dict[str, str]:
-    """Return the named arguments of an endpoint string; the first positional one is the port."""
+    """Return an endpoint string's arguments by name.  The first unnamed argument is the port."""
     parts = _split(text)
     named = dict(part.split("=", 1) for part in parts if "=" in part)
     positional = [part for part in parts if part and "=" not in part]
@@ -167,7 +173,7 @@ def is_local(text: str) -> bool:
 def advertised(text: str) -> str:
     """Return the "host:port" at which other machines can reach the endpoint.
 
-    Raises ValueError if that cannot be derived: for a wildcard address, port 0 or a socket path.
+    Raises ValueError if the endpoint has a wildcard address or port 0, or is a Unix socket.
     """
     host, port = _host_and_port(text) or ("", 0)
     if host in _LOOPBACK or not port:
@@ -179,7 +185,10 @@ def advertised(text: str) -> str:
 
 
 def listening(text: str) -> tuple[str, int] | None:
-    """Return the host and port for connecting to the endpoint locally, or None if it is not TCP."""
+    """Return the host and port at which this machine can reach the endpoint.
+
+    Return None if the endpoint is not TCP.
+    """
     found = _host_and_port(text)
     return found and (_LOOPBACK.get(found[0], found[0]), found[1])
 

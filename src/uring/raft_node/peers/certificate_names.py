@@ -21,8 +21,8 @@ def host_names(certificate: x509.Certificate) -> list[str]:
 def client_name(certificate: x509.Certificate) -> str | None:
     """Return the name that identifies a client's certificate when an admin assigns it a role.
 
-    This is the common name, as in etcd.  If there is none, it is the first DNS name, URI or email
-    address among the subject alternative names.
+    This is the certificate's common name, as in etcd.  Without a common name, the first DNS name,
+    URI or email address among the subject alternative names is used.
     """
     try:
         common = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)

@@ -29,10 +29,12 @@ added at the end of ``messages.Envelope``."""
 
 
 def _struct(tag: int, cls: type) -> type[msgspec.Struct]:
-    """Return the wire form of ``cls``, which msgspec uses to validate types and ranges.
+    """Return a Struct class that describes how the message class ``cls`` looks on the wire.
 
-    Fields are encoded by position.  Add new fields at the end and give them a default, because
-    older releases do not send them, and ignore them when they receive them.
+    msgspec uses the Struct to validate the types and ranges of received fields.
+
+    Fields are encoded by position, so add new fields at the end.  Give them a default, because
+    older releases do not send them.  Older releases ignore extra fields that they receive.
     """
     fields = [
         (each.name, _WIRE_TYPES.get(each.type, each.type), each.default)

@@ -38,8 +38,8 @@ UNACKNOWLEDGED_MILLISECONDS = 5000
 """TCP_USER_TIMEOUT: the kernel closes a connection if sent data is unacknowledged for this long."""
 
 BUFFER_BYTES = 1 << 20
-"""The most bytes per socket read or write.  With Twisted's defaults of 64 and 128 KiB, a large
-batch would take many reactor iterations."""
+"""The maximum number of bytes per socket read or write.  With Twisted's defaults of 64 and 128 KiB,
+a large batch would take many reactor iterations."""
 
 _TLS_RECORD = b"\x16\x03"
 """The first bytes of a TLS handshake."""
@@ -47,11 +47,13 @@ _TLS_RECORD = b"\x16\x03"
 
 @implementer(IPushProducer)
 class PeerConnection(Protocol):
-    """A connection to a peer.  ``dialled`` is the address if it is outgoing, None if incoming.
+    """A connection to a peer.
 
-    The handshake has three steps:
+    ``dialled`` is the peer's address for an outgoing connection, and None for an incoming
+    connection.  The handshake has three steps:
 
-    - The dialling side sends its hello, and the accepting side responds with its own.
+    - The dialling side sends its *hello* (a message with its identity), and the accepting side
+      responds with its own hello.
     - If there is a shared secret, both sides prove that they know it (see
       :mod:`uring.raft_node.peers.shared_secret`).  The hellos' contents are checked only after
       that.
@@ -65,9 +67,11 @@ class PeerConnection(Protocol):
         self.where = dialled or "?"
         """The dialled address or, for an incoming connection, the peer's IP address."""
         self.claims: Hello | None = None
-        """The peer's hello as received.  It is not authenticated, so do not trust it."""
+        """The peer's handshake message as received.  It is not authenticated, so do not
+        trust it."""
         self.peer: Hello | None = None
-        """The peer's hello once it has been authenticated and accepted, otherwise None."""
+        """The peer's handshake message once it has been authenticated and accepted,
+        otherwise None."""
         self.refusal: HelloRefused | None = None
         """The refusal that either side sent during the handshake, if any."""
         self._tls: Any = None
@@ -78,7 +82,8 @@ class PeerConnection(Protocol):
         self._side: Side = "accepted" if dialled is None else "dialled"
         self._other_side: Side = "dialled" if dialled is None else "accepted"
         self._hellos: dict[Side, bytes] = {}
-        """Each side's hello as it was sent, which is the input for the proofs of the secret."""
+        """Each side's encoded handshake message.  The HMACs that prove knowledge of the shared
+        secret are computed over these bytes."""
         self._proven: Secret | None = None
         """The shared secret that the peer has proved it knows."""
         self._received: list[PeerMessage] = []
@@ -108,7 +113,7 @@ class PeerConnection(Protocol):
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._closed = True
-        self._on_frame = lambda frame: None  # drop the bound method to break the reference cycle
+        self._on_frame = lambda frame: None  # Drop the bound method, to break the reference cycle.
         if self._tls is not None and not self.is_ready:
             problem = getattr(self._tls, "certificate_problem", None)
             problem = problem or self.owner.tls.failure_of(reason)
@@ -210,9 +215,11 @@ class PeerConnection(Protocol):
                 self._send_proof(self.owner.secret.for_dialling(self.dialled))
 
     def _objection(self, hello: Hello) -> HelloRefused | None:
-        """Return a refusal if the peer's protocol version, certificate or use of a secret is wrong.
+        """Return a refusal if the peer cannot be authenticated or understood, otherwise None.
 
-        Whether the peer belongs to this cluster is checked later, after authentication.
+        This checks the protocol version, the certificate, and that both sides or neither use a
+        shared secret.  Whether the peer belongs to this cluster is checked later, after
+        authentication.
         """
         if common_version(hello) is None:
             newest = max(hello.version, hello.newest)
@@ -256,13 +263,14 @@ class PeerConnection(Protocol):
             self._refuse(HelloRefused("secret", "its peer secret differs from this node's"))
 
     def _authenticated(self, hello: Hello) -> None:
-        """Check an authenticated hello's contents, and continue the handshake if they are valid."""
+        """Continue the handshake after the peer is authenticated, or refuse the peer's identity."""
         refusal = self.owner.check(hello)
         if refusal is not None:
             self._refuse(refusal)
             return
-        # If this address led to the wrong node, hang up before confirming.  Once confirmed, this
-        # connection would replace the proper one that this node has to that peer.
+        # If the dialled address led to the wrong node, close the connection before the handshake
+        # completes.  Otherwise the peer would take it as a replacement for this node's existing
+        # connection to it.
         if self.dialled is not None and self.owner.is_misled(self.dialled, hello):
             self.close()
             return
@@ -320,9 +328,9 @@ class PeerConnection(Protocol):
     def send(self, messages: Sequence[PeerMessage]) -> bool:
         """Send ``messages``.  Return False if any were dropped, e.g. because the outbox is full.
 
-        A large list is split before it is encoded.  The outbox therefore exceeds its limit by at
-        most one message or one buffer, and no memory is spent on encoding messages that are then
-        dropped.
+        A large list is split in halves before it is encoded, so that the outbox's limit is checked
+        for each part.  The outbox therefore exceeds its limit by at most one message or
+        :data:`BUFFER_BYTES`, and dropped messages are never encoded.
         """
         limits = self.owner.limits
         half = len(messages) // 2
@@ -358,9 +366,9 @@ class PeerConnection(Protocol):
 
 
 def _entry_bytes(messages: Sequence[PeerMessage]) -> int:
-    """Return the total size of the log entries in ``messages``.
+    """Return the total size of the log entries in the Appends among ``messages``.
 
-    Only Appends are counted, because other large messages are always sent one at a time.
+    Other large messages need not be counted, because they are always sent one at a time.
     """
     return sum([data_size(each.entries) for each in messages if type(each) is Append])
 

@@ -9,10 +9,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 RECENT_SECONDS = 30.0
-"""How long a problem is shown after it last occurred.  A persistent problem recurs at every
-connection attempt, so an older one has been resolved."""
+"""How long a problem is shown after it last occurred.  A problem that has not recurred for this
+long counts as resolved, because it would otherwise recur at every connection attempt."""
 PROBLEMS_MAX = 64
-"""The maximum number of problems kept.  Any program that connects can cause new ones."""
+"""The maximum number of problems kept.  A limit is needed because any program that connects to the
+port can cause new problems."""
 LOG_AGAIN_SECONDS = 600.0
 """The minimum time before the same problem with the same address is logged again."""
 LOGGED_MAX = 1000
@@ -23,7 +24,8 @@ _TEXTS = {
     "refused": "{where} cannot be reached, still retrying: {reason}",
     "unreachable": "{where} cannot be reached, still retrying: {reason}",
 }
-"""Log message formats by problem code.  Other codes use one that says which side refused."""
+"""Log message formats by problem code.  All other codes are refused handshakes, which share a
+default format."""
 
 
 @define
@@ -50,8 +52,8 @@ class ConnectionProblems:
         now = self.clock.seconds()
         problem = {"address": where, "node": node or None, "code": code, "by": by, "reason": reason}
         self._found[where, code] = (now, problem)
-        # Treat each TLS reason as a distinct problem, so that it is logged immediately.  Fixing one
-        # TLS problem often reveals the next.
+        # Log a TLS problem again whenever its reason changes, without waiting for the rate limit.
+        # Fixing one TLS problem often reveals another.
         subject = {"tls": reason}.get(code, by)
         if self._is_new(where, code, subject, now):
             text = _TEXTS.get(code, "connection with {where} refused {by}: {reason}")

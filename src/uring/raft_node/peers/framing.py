@@ -45,7 +45,10 @@ class FrameError(ValueError):
 
 
 def encode_frame(payload: bytes, limit: int) -> bytes:
-    """Return ``payload`` prefixed with its length.  Raises :exc:`FrameError`."""
+    """Return ``payload`` prefixed with its length.
+
+    Raises :exc:`FrameError` if the payload is empty or longer than ``limit``.
+    """
     _check(len(payload), limit)
     return _LENGTH.pack(len(payload)) + payload
 
@@ -78,7 +81,8 @@ class FrameDecoder:
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Buffer ``data`` and yield each frame that is now complete.
 
-        The caller must exhaust the iterator.  Raises :exc:`FrameError`.
+        The caller must exhaust the iterator.  Raises :exc:`FrameError` if a frame is empty or
+        exceeds the limit.
         """
         self._pieces.append(data)
         self._held += len(data)

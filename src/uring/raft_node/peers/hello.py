@@ -29,7 +29,9 @@ _UuidOrNone = Annotated[bytes, Meta(max_length=16)]
 
 
 class Hello(Struct, frozen=True, array_like=True, tag="H"):
-    """A node's identity, sent when it connects.  Add new fields last; older releases ignore them.
+    """The first handshake message, in which a node states its identity.
+
+    Add new fields at the end, where older releases ignore them.
 
     - ``version`` and ``newest`` are the oldest and newest protocol versions that the sender
       supports.  ``newest`` can be 0 if they are equal.

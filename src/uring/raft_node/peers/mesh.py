@@ -2,8 +2,10 @@
 
 Every node dials every other member and sends its messages over that outgoing connection, so two
 nodes usually have two connections.  While a node has no outgoing connection to a member, it sends
-over the member's incoming one.  A node also dials *seeds*: addresses that it was given in addition
-to the membership, for example to find a cluster to join.
+over the incoming connection from that member.
+
+A node also dials *seeds*.  These are extra addresses that it was given, for example to find a
+cluster to join.
 """
 
 from __future__ import annotations
@@ -60,7 +62,7 @@ class Mesh:
     me: Callable[[], Hello]
     """Returns this node's current hello (handshake message)."""
     check: Callable[[Hello], HelloRefused | None]
-    """Validates a peer's hello, and returns the reason to refuse the peer or None."""
+    """Validates a peer's handshake message.  Returns a refusal, or None to accept the peer."""
     connect: Callable[[str], IStreamClientEndpoint]
     random: Random
     tls: PeerTls | None = None
@@ -76,7 +78,8 @@ class Mesh:
     on_answer: Callable[[str, Hello | HelloRefused | Failure], None] = _ignore
     """Called with the address and the outcome of each outgoing connection attempt."""
     on_replaced: Callable[[], None] = _ignore
-    """Called when a member refuses this node because its ID belongs to another data directory."""
+    """Called when a member refuses this node because the cluster knows this node's ID with a
+    different data directory."""
     factory: ConnectionFactory = field(init=False)
     """The factory for incoming connections."""
     node_id: int = field(init=False)
@@ -86,7 +89,8 @@ class Mesh:
     """The connections that have completed the handshake, by node ID.  Outgoing ones come first."""
     _diallers: dict[str, Dialler] = field(factory=dict, init=False)
     _seeds: dict[str, int] = field(factory=dict, init=False)
-    """Maps each seed address to the node ID expected there, or to 0 if any node will do."""
+    """Maps each extra address to dial (a *seed*) to the node ID expected there, or to 0 for any
+    node."""
     _members: dict[int, str] = field(factory=dict, init=False)
     _own_addresses: set[str] = field(factory=set, init=False)
     """Addresses that turned out to lead to this node itself, and are not dialled."""
@@ -101,13 +105,13 @@ class Mesh:
         self.node_id = self.me().node_id
 
     def start(self) -> None:
-        """Start dialling the members and the seeds."""
+        """Start connecting to the members, and to the addresses given to :meth:`add_seed`."""
         self._running = True
         self._sweep()
         self._update_diallers()
 
     def stop(self) -> Deferred[None]:
-        """Close all connections.  The returned Deferred fires when the last one is closed."""
+        """Close all connections.  The returned Deferred fires once they are all closed."""
         self._running = False
         if self._sweeping is not None:
             self._sweeping.cancel()
@@ -142,7 +146,7 @@ class Mesh:
     # -- members and messages --------------------------------------------------------------------
 
     def set_members(self, members: Mapping[int, str]) -> None:
-        """Set the members to dial (node ID -> "host:port").  Seeds are dialled as well."""
+        """Set the members to connect to, as a mapping from node ID to "host:port"."""
         self._members = {
             node_id: address
             for node_id, address in members.items()
@@ -151,7 +155,10 @@ class Mesh:
         self._update_diallers()
 
     def add_seed(self, address: str, node_id: int = 0) -> None:
-        """Also dial ``address``, expecting the node ``node_id`` there, or any node if that is 0."""
+        """Connect to ``address`` in addition to the members' addresses.
+
+        ``node_id`` is the node that is expected there, or 0 to accept any node.
+        """
         self._seeds[address] = node_id
         self._update_diallers()
 
@@ -187,12 +194,12 @@ class Mesh:
         return connections is not None and connections[0].send(messages)
 
     def renew(self, peer: int) -> None:
-        """Close the connections to ``peer``, so that reconnecting exchanges fresh hellos."""
+        """Close the connections to ``peer``, so that both sides reconnect with a new handshake."""
         for connection in list(self._ready.get(peer, ())):
             connection.close()
 
     def renew_all(self, but: int = 0) -> None:
-        """Close all connections, even those in mid-handshake, except to the node ``but``."""
+        """Close all connections except those to the node ``but``, even in mid-handshake."""
         for connection in list(self._connections):
             if connection.claims is None or connection.claims.node_id != but:
                 connection.close()
@@ -200,7 +207,10 @@ class Mesh:
     # -- callbacks of connections ----------------------------------------------------------------
 
     def may_accept(self, host: str | None) -> bool:
-        """Return whether the limits on unauthenticated connections allow one more from ``host``."""
+        """Return whether to accept a new connection from ``host``.
+
+        The number of unauthenticated connections is limited, both in total and per host.
+        """
         strangers = [
             each.where for each in self._connections if not each.is_ready and each.dialled is None
         ]
@@ -211,7 +221,7 @@ class Mesh:
         )
 
     def is_misled(self, address: str, hello: Hello) -> bool:
-        """Return whether dialling ``address`` reached the wrong node, and if so report that.
+        """Return whether dialling ``address`` reached the wrong node, and if so report the problem.
 
         After containers restart, a host name can still resolve to an IP address that now belongs to
         a different node.  The caller must then drop the connection, so that the name is resolved
@@ -232,9 +242,10 @@ class Mesh:
         """Start using a connection whose handshake has completed."""
         connections = self._ready.setdefault(hello.node_id, [])
         for old in list(connections):
-            # Close the connections that this one supersedes.  If the peer has dialled again, its
-            # previous incoming connection is half-open or about to close.  If the peer has a
-            # different data directory, it has replaced the node on the old connections.
+            # Close the old connections that the new connection replaces.  If the peer has connected
+            # again, its previous incoming connection is half-open or about to close.  If the peer's
+            # instance ID has changed, the old connections lead to a node that the peer has
+            # replaced.
             is_again = connection.dialled is None and old.dialled is None
             if is_again or (old.peer and old.peer.instance_id != hello.instance_id):
                 connections.remove(old)
@@ -264,10 +275,11 @@ class Mesh:
         self._check_all_closed()
 
     def _dial_again(self) -> None:
-        """Redial each address whose connection has closed, unless its node is already dialled.
+        """Redial each address whose connection has closed.
 
-        A peer keeps only one incoming connection from this node.  If two addresses led to the same
-        peer and both were always redialled, the two connections would evict each other forever.
+        Skip an address if another outgoing connection already leads to the same peer.  A peer keeps
+        only one incoming connection from this node, so two connections to it would evict each other
+        forever.
         """
         for dialler in self._diallers.values():
             last = dialler.connection
@@ -293,20 +305,22 @@ class Mesh:
         self.on_down(hello.node_id)
         dialler = self._diallers.get(hello.address)
         if dialler is not None:
-            # Redial immediately.  A refused connection shows that the peer's process is gone, and
-            # if it was the leader, a new one can then be elected sooner.
+            # Redial immediately, to find out whether the peer's process has exited (the connection
+            # is then refused).  If the peer was the leader, knowing that lets the cluster elect a
+            # new leader sooner.
             dialler.retry_now()
 
     def refused(self, connection: PeerConnection, refusal: HelloRefused, by_peer: bool) -> None:
         if refusal.code == "self":
-            # The refusal says that this node has dialled itself.  The accepting end notices that
-            # first and sets _met_itself.  The dialling end believes the refusal only if that flag
-            # is set, because any program could send it.
+            # This node has dialled itself, so it sees both ends of the connection.  The accepting
+            # end notices first and sets _met_itself.  The dialling end trusts the refusal only if
+            # that flag is set, because any program could send such a refusal.
             if not by_peer:
                 self._met_itself = True
             elif connection.dialled is not None and self.is_misled(connection.dialled, self.me()):
                 connection.refusal = None
-                # This reached the wrong node, so keep closed() from passing it to on_answer.
+                # The address should lead to another node.  Setting ``claims`` keeps closed() from
+                # reporting this attempt to on_answer.
                 connection.claims = self.me()
             elif connection.dialled is not None and self._met_itself:
                 self._own_addresses.add(connection.dialled)

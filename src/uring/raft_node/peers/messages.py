@@ -41,9 +41,10 @@ class Forward(_Addressed, frozen=True, kw_only=True):
 
 
 class ForwardRefused(_Addressed, frozen=True, kw_only=True):
-    """The leader's refusal of the Forward numbered ``sequence``, or of a ReadIndex if that is 0.
+    """The leader's refusal of a Forward or of a ReadIndex.
 
-    ``code`` is an error code from :mod:`uring.errors`.
+    ``sequence`` is the Forward's batch number, or 0 for a ReadIndex.  ``code`` is an error code
+    from :mod:`uring.errors`.
     """
 
     sequence: int
@@ -55,8 +56,8 @@ class AdminRequest(_Addressed, frozen=True, kw_only=True):
     """A request to the leader for a membership change, resent until the change is complete.
 
     ``age`` is the time since the client's request, in microseconds.  ``confirm`` asks for an
-    AdminReply on success as well as on failure.  ``idempotency_key`` and ``stamp`` are copied from
-    the client's call if it has a stamp, so that the leader can recognize a retry.
+    AdminReply on success as well as on failure.  ``idempotency_key`` and ``stamp`` let the leader
+    recognize a retry.  They are copied from the client's request, if that request has a ``stamp``.
     """
 
     action: str
@@ -81,7 +82,10 @@ class AdminReply(_Addressed, frozen=True, kw_only=True):
 
 
 class Announce(_Addressed, frozen=True, kw_only=True):
-    """Tells the leader the address and instance ID of a node that has connected to the sender."""
+    """Tells the leader that a node has connected to the sender.
+
+    The fields are that node's ID, address and instance ID.
+    """
 
     node_id: int
     address: str
@@ -132,14 +136,14 @@ class Report(_Addressed, frozen=True, kw_only=True):
     """A node's periodic report of its clock and health to another node.
 
     - ``body`` is the encoded health (see ``monitoring/health_reports.py``).
-    - ``stamp`` is the sender's time, ``echo`` is the last ``stamp`` it got from the receiver, and
-      ``held`` is how long ago it got that.  All are in microseconds.  Together they let each side
-      calculate the round-trip time.
+    - ``stamp`` is the sender's time.  ``echo`` is the last ``stamp`` that the sender got from the
+      receiver, and ``held`` is how long ago that ``stamp`` arrived.  All three are in microseconds.
+      Together they let each side calculate the round-trip time.
     - ``is_member`` is False if the sender is a member but the receiver is not, as of the applied
       index in ``body``.
     - ``has_watches`` tells the leader that the sender needs new entries without delay.
-    - ``seen_applied`` is the highest applied index that the sender has seen the receiver report
-      from its current data directory.
+    - ``seen_applied`` is the highest applied index that the receiver has reported to the sender.
+      Only reports from the receiver's current data directory count.
     """
 
     stamp: int
@@ -177,8 +181,8 @@ class RenewalRequest(_Addressed, frozen=True, kw_only=True):
     """Asks the leader to renew leases.  Requires cluster version 4.
 
     ``round`` identifies the request.  ``tokens`` is the revision of the access tokens that the
-    sender authorized the renewals against.  If ``can_wait`` is set, the leader confirms the
-    renewals at its next tick, batched with those from other nodes.
+    sender used to authorize the renewals.  If ``can_wait`` is set, the leader waits for its next
+    tick, and then confirms these renewals together with those from other nodes.
     """
 
     round: bytes

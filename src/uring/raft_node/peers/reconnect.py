@@ -37,8 +37,8 @@ class Dialler:
     def dial(self) -> None:
         """Try to connect now."""
         self._waiting = None
-        # connect() raises for an invalid address. maybeDeferred() turns that into an ordinary
-        # failed attempt.
+        # Use maybeDeferred(), because connect() raises for an invalid address.  That exception must
+        # count as an ordinary failed attempt.
         self._connecting = maybeDeferred(self.connect)
         self._connecting.addCallbacks(self._connected, self._failed)
 
@@ -70,7 +70,7 @@ class Dialler:
         self._attempts = 0
 
     def retry_now(self) -> None:
-        """If a retry is scheduled, make it immediately and reset the backoff."""
+        """If a retry is scheduled, connect immediately instead, and reset the backoff."""
         if self._waiting is not None:
             self._waiting.cancel()
             self._attempts = 0

@@ -1,13 +1,13 @@
 """Challenge-response authentication between nodes that share a secret.  The secret is never sent.
 
-Each side's hello contains a nonce.  Each side then sends a *proof*: an HMAC-SHA-256 of its role
-(dialling or accepting) and of both hellos, which have the nonces, IDs, cluster, protocol version
-and addresses.  A proof therefore cannot be replayed on another connection, or reflected back to its
-sender.  The dialling side goes first, so that an attacker who connects gets nothing to test guessed
-secrets against.
+Each side's first handshake message (its *hello*) contains a nonce, along with its ID, cluster,
+protocol version and address.  Each side then sends a *proof*: an HMAC-SHA-256 of its role (dialling
+or accepting) and of both hellos.  A proof therefore cannot be replayed on another connection, or
+reflected back to its sender.  The dialling side sends its proof first, so that an attacker who
+connects gets nothing to test guessed secrets against.
 
 Messages after the handshake are neither encrypted nor authenticated, so an attacker who can modify
-packets can hijack the connection.  Use TLS on networks where that is possible.
+packets can hijack the connection.  Use TLS on networks where such an attack is possible.
 """
 
 from __future__ import annotations
@@ -35,10 +35,11 @@ class Secret:
 
     _key: bytes = field(repr=False)
     _earlier: Secret | None = None
-    """The secret as earlier releases read it from the same file or variable, if that differs.  They
-    use the raw value, without decoding it or removing quotes."""
+    """The secret as earlier releases read it, or None if they read the same bytes.  Those releases
+    use the raw file or variable, without decoding it or removing quotes."""
     _refused_at: set[str] = field(factory=set, init=False, eq=False)
-    """The addresses that refused the current secret, where ``_earlier`` is tried next."""
+    """The addresses that refused this secret.  The next connection to such an address tries
+    ``_earlier`` instead."""
 
     @classmethod
     def in_file(cls, content: bytes) -> Secret:
@@ -67,25 +68,31 @@ class Secret:
     def for_dialling(self, address: str) -> Secret:
         """Return the secret to use when dialling ``address``.
 
-        If the current secret was refused there, the peer may run an earlier release, so try the
-        secret in the form that such a release uses.
+        If the peer at ``address`` has refused this secret, it may run an earlier release.  In that
+        case, return the secret as earlier releases read it.
         """
         return self._earlier if self._earlier and address in self._refused_at else self
 
     def refused_at(self, address: str) -> None:
-        """After a refusal, switch between the current and the earlier secret for ``address``."""
+        """Record a refusal, so that the next attempt at ``address`` tries the secret's other form.
+
+        Attempts alternate between this secret and ``_earlier``.
+        """
         self._refused_at.symmetric_difference_update({address})
 
     def nonce(self) -> bytes:
         return os.urandom(NONCE_BYTES)
 
     def prove(self, side: Side, dialled: bytes, accepted: bytes) -> bytes:
-        """Return the proof that ``side`` sends, given both sides' encoded hellos."""
+        """Return the HMAC with which ``side`` proves that it knows the secret.
+
+        ``dialled`` and ``accepted`` are the two sides' encoded handshake messages.
+        """
         hellos = hashlib.sha256(dialled).digest() + hashlib.sha256(accepted).digest()
         return hmac.digest(self._key, b"uring/1 " + side.encode() + b"\0" + hellos, "sha256")
 
     def proven_by(self, proof: bytes, side: Side, dialled: bytes, accepted: bytes) -> Secret | None:
-        """Return the secret (current or earlier) that ``proof`` was made with, or None."""
+        """Return the secret that ``proof`` was made with: this secret, ``_earlier``, or None."""
         if hmac.compare_digest(proof, self.prove(side, dialled, accepted)):
             return self
         return self._earlier and self._earlier.proven_by(proof, side, dialled, accepted)

@@ -2,7 +2,7 @@
 
 Nodes authenticate each other with certificates signed by the cluster's certificate authority (CA).
 A certificate is tied to a node ID: node 7 needs the DNS name ``node-7.uring`` among its subject
-alternative names, or its hello is refused.  Certificate files can be reloaded at run time.  If a
+alternative names, or other nodes refuse it.  Certificate files can be reloaded at run time.  If a
 reload fails, the previous certificates stay in use.
 """
 
@@ -50,7 +50,7 @@ class Files:
     """The paths of the PEM files for a certificate, its private key and the trusted CAs."""
 
     certificate: str
-    """The path of the certificate, optionally followed by intermediate certificates."""
+    """The path of the certificate file.  Intermediate certificates may follow in the same file."""
     key: str
     chain: str | None = None
     """The path of a file with additional intermediate certificates."""
@@ -58,14 +58,15 @@ class Files:
     """The path of the trusted CA certificates.  If None, the other side needs no certificate."""
 
     def load(self) -> SSL.Context:
-        """Build a TLS context from the files.  Raises ValueError, naming the invalid file."""
+        """Build a TLS context from the files.  Raises ValueError if a file is unusable."""
         context = SSL.Context(SSL.TLS_METHOD)
         context.set_min_proto_version(SSL.TLS1_2_VERSION)
         # Disable session resumption, so that every connection is authenticated again.  A resumed
         # session could outlive its certificate.
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
-        # Without a session ID context, a client's attempt to resume would fail the handshake.
+        # Set a session ID context anyway.  Without it, OpenSSL fails the handshake of a client that
+        # tries to resume a session.
         context.set_session_id(b"uring")
         own, *chain = self.certificates()
         _read(self.certificate, lambda pem: context.use_certificate(own))
@@ -79,7 +80,8 @@ class Files:
         _read(self.key, lambda pem: context.use_privatekey(key))
         store = context.get_cert_store()
         assert store is not None
-        # Allow trusting an intermediate CA without its root, as Go and uring's clients do.
+        # Allow the CA file to contain an intermediate CA without its root CA.  Go's TLS library and
+        # uring's clients allow that too.
         store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
         for authority in self.trusted():
             store.add_cert(crypto.X509.from_cryptography(authority))
@@ -90,27 +92,32 @@ class Files:
         return list(filter(None, (self.certificate, self.key, self.chain, self.authorities)))
 
     def certificates(self) -> list[x509.Certificate]:
-        """Return the certificate, followed by its intermediate certificates.  Raises ValueError."""
+        """Return the certificate, followed by its intermediate certificates.
+
+        Raises ValueError if a file is unusable.
+        """
         files = filter(None, (self.certificate, self.chain))
         return [each for file in files for each in _read(file, _certificates)]
 
     def expiries(self) -> dict[str, float]:
-        """Return the expiry of the certificate file and the CA file, as Unix times by path.
+        """Return a dict that maps the certificate file and the CA file to their expiry times.
 
-        Raises ValueError.
+        The keys are absolute paths, and the values are Unix times.  Raises ValueError if a file is
+        unusable.
         """
         chain = self.certificates()
         trusted = self.trusted()
         ends = {self.certificate: min(each.not_valid_after_utc for each in chain)}
         if self.authorities is not None:
-            # The CA file may still list a retired CA, so prefer the CAs that issued this chain.
+            # The CA file may still list a CA that is no longer used.  Consider only the CAs that
+            # issued this node's certificate chain, if there are any.
             issuers = {each.issuer for each in chain}
             used = [each for each in trusted if each.subject in issuers] or trusted
             ends[self.authorities] = max(each.not_valid_after_utc for each in used)
         return {os.path.abspath(expand(file)): end.timestamp() for file, end in ends.items()}
 
     def trusted(self) -> list[x509.Certificate]:
-        """Return the trusted CA certificates.  Raises ValueError."""
+        """Return the trusted CA certificates.  Raises ValueError if the CA file is unusable."""
         return [] if self.authorities is None else _read(self.authorities, _certificates)
 
     def own(self) -> x509.Certificate:
@@ -149,7 +156,8 @@ def _certificates(pem: bytes) -> list[x509.Certificate]:
 
 def _private_key(pem: bytes) -> Any:
     try:
-        # Skip validation: for an RSA key it would block the node for about 0.1 s on every reload.
+        # Skip key validation, because for an RSA key it would block the node for about 0.1 s on
+        # every reload.
         return load_pem_private_key(pem, None, unsafe_skip_rsa_key_validation=True)
     except TypeError:
         raise ValueError("the key is encrypted; decrypt it with `openssl pkey`") from None
@@ -173,16 +181,20 @@ class PeerTls:
     node_id: int
     files: Files
     is_checked: bool = True
-    """Whether to validate this node's own certificate.  Tests disable it to use invalid ones."""
+    """Whether to validate this node's own certificate.  Tests disable the check so that they can
+    use invalid certificates."""
     expiries: dict[str, float] = field(init=False)
-    """When the certificate files expire, as Unix times by path (see :meth:`Files.expiries`)."""
+    """Maps the path of each certificate file to its expiry, as a Unix time."""
     _context: SSL.Context = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.reload()
 
     def reload(self) -> None:
-        """Reload the files for future connections.  On ValueError, the old ones stay in use."""
+        """Reload the certificate files for future connections.
+
+        Raises ValueError if a file is unusable.  The previous certificates then stay in use.
+        """
         context = self.files.load()
         if self.is_checked:
             self._check(context)
@@ -262,7 +274,7 @@ class _ClientConnection(SSL.Connection):
     def client_name(self) -> str | None:
         """The name in the client's certificate, or None if the client sent no certificate.
 
-        Read this only after the handshake, which is what verifies the certificate.
+        Read this only after the TLS handshake, because the certificate is unverified until then.
         """
         shown = self.get_peer_certificate(as_cryptography=True)
         return None if shown is None else client_name(shown) or ""
@@ -285,20 +297,24 @@ class ClientTls:
     names: frozenset[str] = field(init=False)
     """The host names and IP addresses that the server's certificate is valid for."""
     expiries: dict[str, float] = field(init=False)
-    """When the certificate files expire, as Unix times by path (see :meth:`Files.expiries`)."""
+    """Maps the path of each certificate file to its expiry, as a Unix time."""
     _context: SSL.Context = field(init=False)
 
     def __attrs_post_init__(self) -> None:
         self.reload()
 
     def reload(self) -> None:
-        """Reload the files for future connections.  On ValueError, the old ones stay in use."""
+        """Reload the certificate files for future connections.
+
+        Raises ValueError if a file is unusable.  The previous certificates then stay in use.
+        """
         context = self.files.load()
         self.names = frozenset(host_names(self.files.own()))
         if self.files.authorities is not None:
             required = 0 if self.is_certificate_optional else SSL.VERIFY_FAIL_IF_NO_PEER_CERT
             context.set_verify(SSL.VERIFY_PEER | required)
-            # Browsers use this list of CAs to choose a client certificate.
+            # Tell clients which CAs are accepted.  Browsers use the list to choose a client
+            # certificate.
             for authority in self.files.trusted():
                 context.add_client_ca(authority)
         context.set_alpn_select_callback(self._select_protocol)
