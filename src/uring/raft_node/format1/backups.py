@@ -1,4 +1,7 @@
-"""Restores a format 1 backup.  The file has the current layout, but its records need converting."""
+"""Restores a backup that was made in format 1.
+
+The backup file has the same layout as a current backup, but the records in it need converting.
+"""
 
 from __future__ import annotations
 
@@ -31,14 +34,16 @@ def unpack(
     cluster_id: bytes,
     progress: Callable[[int], None],
 ) -> None:
-    """Create a data directory from ``backup``, without members, completely or not at all.
+    """Create a data directory from ``backup``.  The new directory has no cluster members.
 
-    ``progress`` is called with the size of each chunk.  Raises :exc:`BackupDamaged` or
-    :exc:`DirectoryError`.
+    If the restore fails, no partial data is left behind.  ``progress`` is called with the size of
+    each chunk.  Raises :exc:`BackupDamaged` if the backup is corrupt, or :exc:`DirectoryError` if
+    the directory cannot be written.
     """
     identity = Identity(cluster_id, node_id, os.urandom(ID_BYTES), 0)
     covered = Covered(backup.manifest.index, backup.manifest.term)
-    # An existing directory may be a mount point, which a rename cannot replace.
+    # Build the data in a temporary directory.  If ``data_dir`` exists, put the temporary directory
+    # inside it, because ``data_dir`` may be a mount point, which a rename cannot replace.
     is_new = not data_dir.exists()
     partial = data_dir.with_name(f".{data_dir.name}{PARTIAL}") if is_new else data_dir / PARTIAL
     with explained(data_dir):
@@ -51,7 +56,8 @@ def unpack(
                 partial.rename(data_dir)
             else:
                 make_private(data_dir, PARTIAL)
-                # Move the journal last: a node refuses to start with only the database.
+                # Move the journal last.  If a crash comes in between, the node refuses to start on
+                # the incomplete directory, because the journal is missing.
                 for name in (DATABASE, JOURNAL):
                     (partial / name).rename(data_dir / name)
                     sync_directory(data_dir)
@@ -66,7 +72,7 @@ def unpack(
 def _records(
     backup: BackupReader, progress: Callable[[int], None]
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the backup's replicated records, skipping those about the old cluster's members."""
+    """Yield the backup's replicated records, except for the old cluster's membership records."""
     for chunk in backup.chunks():
         end = 0
         while end < len(chunk):

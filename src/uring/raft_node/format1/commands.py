@@ -29,8 +29,8 @@ class Cas(_Fields, tag="C"):
     check: str | None
     value: str
     lenient: bool = False
-    """If set, a missing key is created regardless of ``check``, and a key that already has
-    ``value`` counts as a success without being written again."""
+    """If True, a missing key is created regardless of ``check``.  The command also succeeds,
+    without writing, if the key already has ``value``."""
 
 
 class PutOp(_Fields, tag="p"):
@@ -175,7 +175,7 @@ RingCommand: TypeAlias = (
     | AbandonNode
     | LimitHandoffs
 )
-"""The commands that apply only if a ring exists."""
+"""The commands that take effect only if a ring has been created."""
 
 # -- tokens ----------------------------------------------------------------------------------------
 
@@ -207,7 +207,10 @@ Command: TypeAlias = (
 
 
 class Batch(_Fields):
-    """The payload of one log entry: commands, and the numbers that identify duplicate batches."""
+    """The payload of one log entry: a list of commands.
+
+    The other fields are used to detect a batch that was proposed twice.
+    """
 
     proposer: int
     incarnation: int

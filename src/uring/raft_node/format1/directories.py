@@ -40,8 +40,8 @@ from uring.raft_node.store.records import Covered
 from uring.raft_node.store.snapshots import DATABASE
 
 ORIGINAL = "format-1"
-"""The subdirectory that preserves the old files.  The old release can use it as a data
-directory."""
+"""The subdirectory that keeps the format 1 files after the conversion.  The old release can use it
+as a data directory."""
 
 _NEW = Path(CONVERTING, "new")
 _SMALL_JOURNAL_BYTES = 1 << 20
@@ -62,7 +62,10 @@ new cluster, with everything in its own log.
 
 
 def convert(path: Path, node_id: int, journal_bytes: int) -> None:
-    """Convert the directory of a single-node cluster.  Raises :exc:`DirectoryError`."""
+    """Convert the directory of a single-node cluster.
+
+    Raises :exc:`DirectoryError` if the cluster has other members, or the directory is unusable.
+    """
 
     def write(old: OldDirectory) -> None:
         _require_only_member(path, old)
@@ -74,10 +77,11 @@ def convert(path: Path, node_id: int, journal_bytes: int) -> None:
 def recover(
     path: Path, node_id: int, advertise: str | None, found: Callable[[DataDirectory, str], None]
 ) -> None:
-    """Convert the directory of any member, making it the only member of a new cluster.
+    """Convert the directory of any member, making that node the only member of a new cluster.
 
     ``found`` is called with the converted directory and the node's address, and must create the new
-    cluster in it.  Raises :exc:`DirectoryError`, or whatever ``found`` raises.
+    cluster in that directory.  Exceptions from ``found`` propagate.  Raises :exc:`DirectoryError`
+    if the directory cannot be converted.
     """
 
     def write(old: OldDirectory) -> None:
@@ -105,7 +109,7 @@ def check(path: Path, node_id: int) -> None:
 def recovery_warning(path: Path, node_id: int) -> str:
     """Return the text that tells the user where the log ends and what :func:`recover` will do.
 
-    Raises :exc:`DirectoryError`.
+    Raises :exc:`DirectoryError` if the directory cannot be read, or is already partly converted.
     """
     with _locked(path):
         if _is_decided(path):
@@ -140,7 +144,8 @@ def _is_decided(path: Path) -> bool:
 def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
     """Open the old files for reading, with a fresh ``converting/`` as the work directory.
 
-    On exit, ``converting/`` is removed unless the conversion has been committed (step 2).
+    On exit, ``converting/`` is removed, unless the conversion has passed its commit point (the move
+    of ``log/`` into ``format-1/``).
     """
     if (path / JOURNAL).exists() or (path / DATABASE).exists():
         raise DirectoryError(
@@ -179,13 +184,15 @@ def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
 def _require_only_member(path: Path, old: OldDirectory) -> None:
     """Raise :exc:`DirectoryError` unless this node is its cluster's only member.
 
-    Conversion applies the whole log, and other members' logs could differ from this one.
+    The conversion applies the whole log, including uncommitted entries.  With several members, each
+    could therefore end up with a different state.
     """
     identity = old.identity
     if not identity.cluster_id and not old.last_index:
-        return  # a new node that has not been added to a cluster yet
-    # Compare instance IDs as well as node IDs.  If the cluster's first node lost its disk and is
-    # catching up, the early log lists its node ID as the only member, but with its old disk.
+        return  # This is a new node that has not been added to a cluster yet.
+    # Compare instance IDs as well as node IDs.  Suppose that the cluster's first node lost its disk
+    # and is catching up.  The start of the log then lists its node ID as the only member, but with
+    # the instance ID of the lost disk.
     instances = {node_id: member.instance for node_id, member in old.members.items()}
     if instances != {identity.node_id: identity.instance_id}:
         raise DirectoryError(
@@ -215,8 +222,12 @@ def _decide(path: Path) -> None:
 
 
 def _complete(path: Path) -> None:
-    """Perform step 3 of the conversion.  This is safe to repeat after a crash."""
-    sync_directory(path / ORIGINAL)  # a crash may have come between step 2's rename and its sync
+    """Finish a committed conversion by moving the new and old files into place (step 3).
+
+    This is safe to repeat after a crash.
+    """
+    # Sync the move of ``log/``, in case the previous attempt crashed before syncing it.
+    sync_directory(path / ORIGINAL)
     with (path / LOG).open("w") as marker:
         marker.write(_MARKER)
         marker.flush()

@@ -1,8 +1,8 @@
 """Format 1's keys, leases and revision during a conversion.
 
 Keys are written to the new database immediately, in the layout that docs/internals/disk.md
-describes, and replayed commands update them there.  Leases stay in memory until
-:meth:`Keyspace.store`.
+describes.  Replayed commands then update the keys in that database.  Leases stay in memory until
+:meth:`Keyspace.store` is called.
 """
 
 from __future__ import annotations
@@ -62,7 +62,11 @@ class Keyspace:
     # -- records of format 1 -----------------------------------------------------------------------
 
     def load(self, kind: bytes, rest: bytes, value: bytes) -> None:
-        """Convert one format 1 record.  ``kind`` is its key's first letter (a, k, l, n or r)."""
+        """Convert one format 1 record.
+
+        ``kind`` is the first letter of the record's key: ``k`` (a client's key), ``a`` (a key's
+        attachment to a lease), ``l`` (a lease), ``n`` (the last lease ID) or ``r`` (the revision).
+        """
         if kind == b"k":
             self.records.put(CLIENT + rest, _converted(value))
         elif kind == b"a":
@@ -75,7 +79,9 @@ class Keyspace:
             self.revision = int.from_bytes(value)
 
     def store(self) -> None:
-        """Write the leases and the current revision, at which the watch history starts."""
+        """Write the leases and the current revision.  The change history starts at that
+        revision.
+        """
         for lease_id, lease in self.leases.items():
             self.records.put(b"l" + lease_id.to_bytes(8), _TRIPLE.pack(*astuple(lease)))
         self.records.put(b"n", _PAIR.pack(self.last_lease, len(self.leases)))
@@ -89,7 +95,7 @@ class Keyspace:
         return None if record is None else KeyValue(name, record)
 
     def put(self, name: bytes, value: bytes, lease: int = 0) -> None:
-        """Increment the revision and store the key ``name`` at it."""
+        """Store ``value`` under the key ``name``, at a new revision."""
         old = self.get(name)
         self._detach(old)
         self.revision += 1
@@ -97,7 +103,11 @@ class Keyspace:
         self._store(name, record, lease)
 
     def create(self, name: bytes, value: bytes, revision: int, lease: int = 0) -> None:
-        """Create a key for data that format 1 does not keep in keys, such as the ring or tokens."""
+        """Create the key ``name`` at ``revision``, without incrementing the current revision.
+
+        This is for the ring and the tokens, which are keys in the current format but not in format
+        1.
+        """
         self._store(name, new_record(None, revision, value, lease), lease)
 
     def delete(self, name: bytes) -> None:
@@ -117,8 +127,8 @@ class Keyspace:
     def _detach(self, item: KeyValue | None) -> None:
         if item is not None and item.lease:
             self.records.delete(_attached(item.lease, item.name))
-            # The lease may be gone: when the ring removes a worker, it drops the worker's lease but
-            # leaves the attached keys.
+            # The key's lease may no longer exist.  When the ring removes a worker, it drops the
+            # worker's lease but keeps the keys attached to that lease.
             if item.lease in self.leases:
                 self.leases[item.lease].key_count -= 1
 
@@ -145,9 +155,9 @@ def _attached(lease: int, name: bytes) -> bytes:
 def _converted(record: bytes) -> bytes:
     """Convert a key's record from format 1 to the current format.
 
-    A format 1 record has the create revision, the mod revision, a lease ID if the create revision's
-    top bit is set, and the value.  It has no version counter, so the key gets the lowest version
-    that fits: 1 if it was never modified, otherwise 2.
+    A format 1 record has the create revision, the mod revision, an optional lease ID, and the
+    value.  The lease ID is present if the create revision's top bit is set.  Format 1 has no
+    version counter, so the key gets version 1 if it was never modified, and otherwise version 2.
     """
     created, modified = _PAIR.unpack_from(record)
     start = _PAIR.size

@@ -2,9 +2,11 @@
 
 A format 1 log records the requested change to a ring, not the resulting assignment.  Workers may
 already have moved their data, so the conversion must compute exactly the assignment that the old
-release reported.  The algorithm is the current one, except that it cuts its search short if a clash
-is unavoidable. (Two vnodes *clash* if they have the same owner and are less than ``replicas``
-apart, which puts two replicas on one node.)
+release reported.
+
+Two vnodes *clash* if they have the same owner and are less than ``replicas`` apart, which puts two
+replicas on one node.  Format 1 uses the current algorithm, except that it searches only briefly for
+a better assignment if a clash is unavoidable.
 """
 
 from __future__ import annotations
@@ -21,7 +23,8 @@ from uring.core.ring.plans import contiguous
 _FULL_SEARCH = Budget(idle_steps=1000, exchanges=400_000)
 _SHORT_SEARCH = Budget(idle_steps=60, exchanges=40_000, uses_paths=False)
 _CHECKED_SIZE_MAX = 1 << 16
-"""The largest ring that is checked for unavoidable clashes.  Larger ones get the full search."""
+"""The maximum number of vnodes for which :func:`_must_clash` is run.  Larger rings always use
+``_FULL_SEARCH``."""
 
 
 def assign(definition: Definition, before: Owners, nodes: tuple[Node, ...]) -> Owners:
@@ -53,7 +56,7 @@ def _search(
 def _must_clash(
     before: Owners, moves: Moves, limits: Mapping[int, tuple[int, int]], replicas: int
 ) -> bool:
-    """Return whether a clash is unavoidable.
+    """Return whether some node must end up with two replicas of the same data (a *clash*).
 
     That is the case if a node must keep vnodes that clash with each other, or if a vnode that must
     move would clash on every node that could take it.
@@ -77,7 +80,10 @@ def _must_clash(
 
 
 def _most_without_clash(vnodes: Sequence[int], size: int, replicas: int) -> int:
-    """Return how many of the sorted ``vnodes`` one node can own, at most, without a clash."""
+    """Return the maximum number of the sorted ``vnodes`` that one node can own.
+
+    The node's vnodes must be at least ``replicas`` apart on the ring.
+    """
     most = 0
     for place, first in enumerate(vnodes):
         if first - vnodes[0] >= replicas:

@@ -5,7 +5,7 @@ and the log entries.  ``state/`` holds the replicated records, and the members a
 applied entry.  The state is written lazily, so if the node was killed, the log has many entries
 that are not in the state yet.
 
-LevelDB modifies a database when it opens it, so only copies are opened.
+LevelDB modifies a database when it opens it, so this module opens only copies of the databases.
 """
 
 from __future__ import annotations
@@ -82,9 +82,10 @@ class OldDirectory:
             raise StoreDamaged(f"the log ends at {self.last_index}, before commit index {commit}")
 
     def _check_applied(self) -> bool:
-        """Check that the log contains the state's last applied entry, or starts right after it.
+        """Check that the log matches the state, and return whether the log is obsolete.
 
-        Return True if the log is obsolete instead, because the state comes from a newer snapshot.
+        The log must contain the state's last applied entry, or start right after that entry.  The
+        exception is a state that comes from a newer snapshot, which makes the log obsolete.
         """
         index, term = self._applied
         boundary = _fields(self._log, b"\x01boundary", ">QQ") or (0, 0)
@@ -107,8 +108,8 @@ class OldDirectory:
     def entries(self) -> Iterator[Entry]:
         """Yield all log entries that have not been applied to the state.
 
-        This includes entries past the stored commit index.  That index lags behind, so any of them
-        may have been acknowledged to a client.
+        This includes entries past the stored commit index.  The stored index can lag behind the
+        real one, so even those entries may have been acknowledged to a client.
         """
         if self._is_log_replaced:
             return
@@ -124,7 +125,7 @@ class OldDirectory:
 def opened(path: Path, copies: Path) -> Iterator[OldDirectory]:
     """Open the format 1 directory ``path``, copying its databases to the new directory ``copies``.
 
-    Raises :exc:`StoreDamaged`, or a LevelDB or file system error.
+    Raises :exc:`StoreDamaged` if the data is corrupt.  LevelDB and file system errors propagate.
     """
     copies.mkdir()
     with ExitStack() as stack:
@@ -133,7 +134,11 @@ def opened(path: Path, copies: Path) -> Iterator[OldDirectory]:
 
 
 def _find_state(path: Path, copies: Path) -> Path:
-    """Return the path of the valid state database, even if a crash interrupted a snapshot swap."""
+    """Return the path of the valid state database.
+
+    It is normally ``state/``, but can be ``state.new/`` or ``state.old/`` if the node crashed while
+    installing a snapshot.
+    """
     if (path / STATE).exists():
         return path / STATE
     if (path / STATE_NEW).exists():
@@ -162,9 +167,9 @@ def _open_copy(database: Path, copies: Path) -> closing[LevelDB]:
 def _copy_database(database: Path, copy: Path) -> None:
     """Copy a database, using hard links for the files that LevelDB will never write to.
 
-    LevelDB numbers all its files in one sequence, and files older than the first write-ahead log
-    are final.  A table with a higher number may be unfinished.  LevelDB would reuse its number and
-    overwrite it, so it has to be a real copy.
+    LevelDB numbers all its files in one sequence.  Files with a lower number than the first
+    write-ahead log never change, so they are linked.  A table with a higher number may be
+    unfinished, and LevelDB would overwrite it, so it is really copied.
     """
     copy.mkdir()
     files = [file for file in database.iterdir() if file.is_file()]
@@ -172,7 +177,7 @@ def _copy_database(database: Path, copy: Path) -> None:
     first_log = min((n for file, n in numbers.items() if file.suffix == ".log"), default=0)
     for file in files:
         if numbers.get(file, first_log) < first_log:
-            with suppress(OSError):  # not every file system has hard links
+            with suppress(OSError):  # Fall back to copying if the file system has no hard links.
                 os.link(file, copy / file.name)
                 continue
         shutil.copyfile(file, copy / file.name)

@@ -27,7 +27,11 @@ _DEFAULT_LIMITS = Limits(per_node=4, in_all=64)
 
 @frozen
 class Transfer:
-    """A vnode handoff in progress: the source and target nodes' slots, and its start revision."""
+    """A vnode handoff in progress.
+
+    ``source`` and ``target`` are the slots (numeric IDs) of the two nodes.  ``began`` is the
+    revision at which the handoff started.
+    """
 
     source: int
     target: int
@@ -37,12 +41,14 @@ class Transfer:
 @define
 class Ring:
     definition: Definition
-    """The ring's size, strategy and nodes.  ``is_worker`` is not set here; see ``workers``."""
+    """The ring's size, strategy and nodes.  The nodes' ``is_worker`` flags are not set, because
+    ``workers`` holds that information."""
     revision: int
     """The revision at which the assignment last changed."""
     targets: Owners
     pending: dict[int, int] = field(factory=dict)
-    """Maps each vnode that has not yet moved to its assigned node to its current owner's slot."""
+    """The vnodes that still have to be handed off to their assigned node.  Maps each vnode to the
+    slot of its current owner."""
     workers: dict[str, RingWorker] = field(factory=dict)
     """All workers by name, including those whose lease has expired or was revoked."""
     transfers: dict[int, Transfer] = field(factory=dict)
@@ -77,7 +83,10 @@ class _RingRecord(Struct, array_like=True):
 
 
 def load(records: Mapping[bytes, bytes]) -> Ring | None:
-    """Decode the ring from the ``m`` records, in ascending key order.  Return None if absent."""
+    """Decode the ring from format 1's records, or return None if there is no ring.
+
+    ``records`` holds the records whose keys start with ``m``, in ascending key order.
+    """
     if b"m" not in records:
         return None
 
@@ -119,7 +128,7 @@ def _page_vnodes(size: int) -> int:
 
 
 def _decode_page(page: bytes) -> Owners:
-    """Decode a page of vnode owners into one slot per vnode.
+    """Decode a stored page of vnode owners, and return the owner's slot for each vnode.
 
     If the first byte is 0, the slots follow directly.  Otherwise they are run-length encoded as
     (count, slot) pairs.

@@ -137,8 +137,8 @@ class RingChanges:
         ring.revision = self._keyspace.revision
         ring.targets = plan.targets
         ring.definition = replace(ring.definition, nodes=plan.nodes, leaving=leaving)
-        # A reassigned vnode waits for a handoff only if its owner and its new node are both
-        # workers.  Otherwise it moves immediately.
+        # A reassigned vnode needs a handoff only if its current owner and its new owner are both
+        # workers.  Otherwise the vnode moves immediately.
         workers = {node.slot for node in ring.all_nodes if node.name in ring.workers}
         for start, end, source, target in plan.moves if workers else ():
             for vnode in range(start, end):

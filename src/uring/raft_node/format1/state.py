@@ -49,11 +49,14 @@ def write_directory(
     entries: Iterable[Entry],
     journal_bytes: int,
 ) -> None:
-    """Create and sync the data directory ``path``, with an empty log that follows ``covered``.
+    """Create and sync the data directory ``path``.
 
-    Its state is built by loading ``records``, which must be in ascending key order, and replaying
-    ``entries`` on top.  Raises :exc:`StoreDamaged`, :exc:`UnknownEntry`, or a LevelDB or file
-    system error.
+    The directory's state is built by loading ``records``, which must be in ascending key order, and
+    then replaying ``entries``.  Its log is empty, and starts after the entry that ``covered``
+    identifies.
+
+    Raises :exc:`StoreDamaged` for a corrupt record, and :exc:`UnknownEntry` for an entry that
+    cannot be decoded.  LevelDB and file system errors propagate.
     """
     path.mkdir(DIRECTORY_MODE)
     db = open_database(path / DATABASE, create=True)
@@ -154,8 +157,8 @@ class State:
     def store(self) -> None:
         """Finish the conversion by writing out everything that is still held in memory.
 
-        The conversion takes one revision of its own, and the watch history starts there.  A watch
-        that has seen every earlier change can therefore resume, and any other watch gets a
+        The conversion counts as one new revision, at which the change history starts.  A watch that
+        has seen every earlier change can therefore resume.  A watch that is further behind gets a
         snapshot.
         """
         self._keyspace.revision += 1

@@ -133,7 +133,7 @@ def _run(keyspace: Keyspace, op: Op) -> Result | None:
 
 @define
 class IdempotencyKeys:
-    """The idempotency keys that format 1 remembers, with the size of each one's stored result.
+    """The idempotency keys that format 1 remembers, with the size of each key's stored result.
 
     Format 1 evicts the oldest keys when the results get too large.  The sizes must be tracked
     exactly, because eviction determines whether a retried command is applied again.
@@ -145,7 +145,11 @@ class IdempotencyKeys:
     _total: int = field(default=0, init=False)
 
     def load(self, kind: bytes, rest: bytes, value: bytes) -> None:
-        """Load one format 1 record.  ``kind`` is its key's first letter (i, j or o)."""
+        """Load one format 1 record.
+
+        ``kind`` is the first letter of the record's key: ``i`` (a stored result), ``j`` (a key's
+        place in the eviction order) or ``o`` (totals, which are recomputed).
+        """
         if kind == b"i":
             self._sizes[kind + rest] = len(value)
             self._total += len(value)
@@ -170,8 +174,8 @@ class IdempotencyKeys:
     def store(self) -> None:
         """Write the idempotency keys, so that a retried request is not applied a second time.
 
-        The results are dropped.  A result is matched to a retry by the hash of the command, and
-        format 1 encodes commands differently, so the hashes would never match.
+        The stored results are dropped, because they could never be returned.  A retry gets the
+        stored result only if the command's hash matches, and format 1 encodes commands differently.
         """
         records = self._keyspace.records
         size = 0
