@@ -5,14 +5,15 @@ The numbering restarts with each *incarnation*, that is, each run of the node's 
 *settled* once it has been applied or its proposer has given up on it.  The *floor* is the lowest
 sequence number that is not settled.
 
-Incarnations can be ordered only if they used the same disk, which their upper bits identify.  The
-state therefore has one record for each disk that a proposer has ever used.  The record contains the
-incarnation, the floor, and a bitmap of the applied sequence numbers from the floor upwards.
+The upper bits of an incarnation number identify the node's disk, and only incarnations that used
+the same disk can be ordered.  The state therefore has one record for each disk that a proposer has
+ever used.  The record contains the incarnation, the floor, and a bitmap of the applied sequence
+numbers from the floor upwards.
 
 When a log entry exhausts its work budget, its remaining commands are *postponed*: the proposer must
-propose them again.  To keep commands in order, any batches that the proposer created before it
-learned of this are postponed too.  The record under ``p`` holds the incarnation and sequence number
-of the last postponed batch.
+propose them again.  To keep commands in order, any later batches that the proposer created before
+it learned of the postponement are postponed too.  The record under ``p`` holds the incarnation and
+sequence number of the last postponed batch.
 
 From cluster version 4 on, a batch is also postponed if it overtakes an earlier batch that the
 leader rejected or never received.
@@ -25,7 +26,8 @@ import struct
 from uring.core.keyspace.state import Transaction
 
 WINDOW = 1024
-"""The size of the bitmap of applied batches.  A proposer must not have more batches in flight."""
+"""The number of bits in the bitmap of applied batches.  A proposer must not have more than this
+many batches in flight."""
 
 IN_ORDER_VERSION = 4
 
@@ -57,7 +59,8 @@ def is_first_time(
         applied = 0
     if sequence < settled or applied >> (sequence - settled) & 1:
         return False
-    # Advance the floor, but never past this batch, whose bit has yet to be set.
+    # The floor is the sequence number at which the bitmap starts.  Advance it, but never past this
+    # batch, whose bit has yet to be set.
     floor = max(settled, min(floor, sequence), sequence - WINDOW + 1)
     applied = applied >> (floor - settled) | 1 << (sequence - floor)
     # Count the trailing one bits: these batches were applied without a gap, so the floor can move
@@ -70,7 +73,11 @@ def is_first_time(
 
 
 def has_overtaken(transaction: Transaction, proposer: int, incarnation: int, sequence: int) -> bool:
-    """Return whether an earlier batch is still unsettled.  Call :func:`is_first_time` first."""
+    """Return whether this batch has overtaken an earlier batch from the same proposer.
+
+    That is the case if the earlier batch has been neither applied nor given up.  Call
+    :func:`is_first_time` first, so that the proposer's record includes this batch.
+    """
     record = transaction.get(_KEY.pack(b"b", proposer, incarnation >> _INSTANCE_SHIFT))
     return record is not None and _HEAD.unpack_from(record)[1] <= sequence
 
@@ -84,6 +91,10 @@ def postpone(transaction: Transaction, proposer: int, incarnation: int, sequence
 def follows_postponed(
     transaction: Transaction, proposer: int, incarnation: int, floor: int
 ) -> bool:
-    """Return whether a batch with this floor was created before a postponed batch was settled."""
+    """Return whether the proposer created a batch before it learned of an earlier postponement.
+
+    ``floor`` is the lowest sequence number that the proposer was still waiting for when it created
+    the batch.  If the last postponed batch is at or above that number, it was still pending.
+    """
     record = transaction.get(_KEY.pack(b"p", proposer, incarnation >> _INSTANCE_SHIFT))
     return record is not None and (incarnation, floor) <= _HEAD.unpack(record)

@@ -30,12 +30,12 @@ class Change(Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def kv(self) -> KeyValue | None:
-        """The key after the change, None if it was deleted."""
+        """The key after the change, or None if it was deleted."""
         return KeyValue(self.name, self.new) if self.new else None
 
     @property
     def previous(self) -> KeyValue | None:
-        """The key before the change, None if it did not exist."""
+        """The key before the change, or None if it did not exist."""
         return KeyValue(self.name, self.old) if self.old else None
 
 
@@ -69,9 +69,10 @@ def encode(changes: Sequence[Change]) -> bytes:
 
 @frozen
 class LargeEncoding:
-    """A lazy form of ``head + encode(changes)`` that avoids copying the values in memory.
+    """A lazy equivalent of ``head + encode(changes)``, which is encoded one change at a time.
 
-    Copying 32 MiB would block the reactor for 0.1 s.
+    Building the whole byte string would copy all the values at once, and copying 32 MiB blocks the
+    reactor for 0.1 s.
     """
 
     head: bytes

@@ -17,10 +17,11 @@ KEEP_LEASE = -1
 CAS = "cas"
 """The label that lets watches distinguish compare-and-swaps from other transactions."""
 ASSIGNMENT = "assignment"
-"""The label of transactions that assign partitions.  They are accepted even if the disk is full."""
+"""The label of transactions that assign partitions.  Such a transaction is accepted even if the
+disk is full."""
 IMPORT = "import"
-"""The label of transactions in which a client stores system keys.  They fail if the disk
-is full."""
+"""The label of transactions in which a client stores system keys.  Such a transaction is rejected
+if the disk is full."""
 
 Target: TypeAlias = Literal["value", "version", "create", "mod", "lease"]
 Operator: TypeAlias = Literal["=", "!=", "<", ">"]
@@ -61,17 +62,17 @@ class Range(_Entry, frozen=True, tag="R"):
     size: int = 0
     """The maximum size of the result in bytes, or 0 for the largest allowed size."""
     delimiter: bytes = b""
-    """A byte that separates path components, like "/".  Keys that contain it after the prefix are
-    grouped, and returned as one folder.  The range must cover a prefix, or the rest of a prefix
-    starting at ``key``."""
+    """A byte that separates path components, like "/".  If set, the range is listed like a
+    directory: keys that contain the delimiter after the prefix are grouped into folders.  The range
+    must end where the prefix ends, but ``key`` may start partway through it."""
     prefix: int = 0
-    """The length in bytes of the prefix that is listed with ``delimiter``."""
+    """With ``delimiter``, the length in bytes of the prefix (the "directory") being listed."""
     sort: Literal["", "key", "value", "version", "create", "mod"] = ""
     descending: bool = False
     keys_only: bool = False
     count_only: bool = False
     count_all: bool = False
-    """Whether to also count the keys beyond the limit, which is slower."""
+    """If True, the result's ``count`` includes the keys beyond ``limit``.  This is slower."""
     create: tuple[int, int] = (0, 0)
     """Return only keys whose create revision is in this (min, max) range. 0 means unbounded."""
     mod: tuple[int, int] = (0, 0)
@@ -98,8 +99,9 @@ class Compare(_Entry, frozen=True):
 class Txn(_Entry, frozen=True, tag="T"):
     """Run the ``then`` operations if all ``compares`` hold, or else the ``otherwise`` operations.
 
-    All changes share one revision, and are delivered to watches with ``label``.  If a transaction
-    labelled CAS changes nothing, up-to-date watches receive a FailedTxn.
+    All changes share one revision, and are delivered to watches with ``label``.  If the label is
+    CAS (compare-and-swap) and the transaction changes nothing, a FailedTxn event is sent to the
+    watches that are not lagging behind.
     """
 
     compares: tuple[Compare, ...]
@@ -121,8 +123,8 @@ class Grant(_Entry, frozen=True, tag="G"):
 class GrantUnused(Grant, frozen=True, tag="U"):
     """Create a lease, unless a lease with the same ID recently expired or was revoked.
 
-    In that case, the returned lease is not alive.  ``stamp`` is the stamp of a :class:`Call`, or 0.
-    Requires cluster version 4.
+    In that case, the returned lease is not alive.  ``stamp`` is the request's idempotency stamp
+    (see :class:`Call`), or 0 if it has none.  Requires cluster version 4.
     """
 
     stamp: int = 0
@@ -194,24 +196,34 @@ class Once(_Entry, frozen=True, tag="O"):
 
 
 class Call(_Entry, frozen=True):
-    """Identifies a client's call across all of its retries (see idempotency.py)."""
+    """Identifies one client request across all of its retries.
+
+    ``key`` is the idempotency key.  ``stamp`` is the position of the cluster's queue of remembered
+    requests before the first attempt.  It shows whether the cluster could have forgotten an earlier
+    attempt (see idempotency.py).
+    """
 
     key: str
     stamp: int
 
 
 class Stamped(Once, frozen=True, tag="S"):
-    """Apply ``command`` once, however late a duplicate arrives.  Requires cluster version 4."""
+    """Like Once, but safe even if a duplicate arrives after its idempotency key was forgotten.
+
+    ``stamp`` (see :class:`Call`) reveals that the request is that old, and it is then rejected.
+    Requires cluster version 4.
+    """
 
     command: Put | DeleteRange | Txn | Grant | Revoke | RevokeWithin  # type: ignore[assignment]
     stamp: int
 
 
 class Step(Stamped, frozen=True, tag="A"):
-    """One write attempt of a read-modify-write call.  Requires cluster version 4.
+    """One attempt to write in a read-modify-write request.  Requires cluster version 4.
 
-    The first transaction whose comparisons hold finishes the call.  Later steps of that call have
-    no effect: a transaction succeeds with no results, and any other command is rejected.
+    All steps of a request share an idempotency key.  The first step that is a transaction whose
+    comparisons hold finishes the request.  Any later step has no effect: it succeeds with no
+    results if it is a transaction, and is rejected otherwise.
     """
 
 
@@ -227,7 +239,7 @@ def unwrapped(command: Command) -> Command:
 
 
 def without_stamp(command: Command) -> Command:
-    """Return the closest equivalent of ``command`` for an engine that does not support stamps."""
+    """Return the closest equivalent of ``command`` for engines without idempotency stamps."""
     if isinstance(command, GrantUnused):
         return Grant(command.ttl_ms, command.id)
     if not isinstance(command, Stamped):
@@ -256,7 +268,8 @@ class RangeResult(Struct, frozen=True, array_like=True, tag="R"):
     revision: int
     items: tuple[KeyValue, ...]
     count: int
-    """The number of keys that were read or, with ``count_all``, the number in the whole range."""
+    """The number of keys that were read.  If the query set ``count_all``, it is the number of keys
+    in the whole range."""
     more: bool = False
     """Whether a limit truncated the result.  If the range was too large to sort or filter,
     ``items`` is empty."""
@@ -282,7 +295,8 @@ class Lease(Struct, frozen=True, gc=False):
     alive: bool
     renewals: int = 0
     revision: int = 0
-    """The revision after the lease was revoked or expired, if the command removed the lease."""
+    """If the command revoked or expired the lease, the store's revision afterwards.
+    Otherwise 0."""
     is_ending: bool = False
     """Whether the lease is revoked or expired, but has keys left for later commands to delete."""
 
@@ -325,7 +339,10 @@ class LeaseHolder(Struct, frozen=True):
 
 
 class LeaseHolders(Struct, frozen=True):
-    """A page of leases in order of ID.  ``last`` is the ID to continue after, or 0 at the end."""
+    """A page of leases in order of ID.
+
+    To read the next page, pass ``last`` as ``GetLeases.after``.  ``last`` is 0 on the final page.
+    """
 
     items: tuple[LeaseHolder, ...]
     last: int

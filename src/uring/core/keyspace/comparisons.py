@@ -27,9 +27,10 @@ _FIELDS = {
 
 
 def outcomes(state: Readable, txn: Txn) -> list[bool]:
-    """Return whether the comparisons hold for ``txn`` and each nested transaction that will run.
+    """Evaluate the comparisons of ``txn``, and of each nested transaction that will run.
 
-    The outcomes are in execution order.  All comparisons see the state from before the transaction.
+    Return one boolean for each transaction, in execution order: True if all its comparisons hold.
+    All comparisons see the state from before ``txn``.
     """
     return list(_outcomes(state, txn))
 

@@ -18,8 +18,9 @@ class ProposalError(ValueError):
 class Proposal(Struct, array_like=True, forbid_unknown_fields=True):
     """A batch of commands, with the identifiers that ensure it is applied at most once.
 
-    ``sequence`` numbers the batches within one ``incarnation`` of the node ``proposer``.  Batches
-    numbered below ``floor`` will never be proposed again (see batch_deduplication.py).
+    ``proposer`` is the node that proposed the batch, and ``incarnation`` identifies one run of that
+    node's process.  ``sequence`` numbers the batches within that run.  The node will never again
+    propose a batch numbered below ``floor`` (see batch_deduplication.py).
 
     ``tokens`` is the revision of the access tokens that the commands were authorized against (see
     :mod:`uring.core.auth.tokens`).
@@ -56,7 +57,10 @@ def encode(content: Proposal | Command | Sequence[Command]) -> bytes:
 
 
 def encode_commands(commands: Sequence[Command]) -> bytes:
-    """Encode ``commands`` as a fragment for :func:`join`.  May raise :exc:`ProposalError`."""
+    """Encode ``commands`` as a fragment for :func:`join`: an array without its header.
+
+    Raise :exc:`ProposalError` if a command cannot be encoded.
+    """
     if len(commands) == 1:
         return encode(commands[0])
     return encode(commands)[len(_head(len(commands))) :]
@@ -77,7 +81,10 @@ def join(
     tokens: int,
     version: int = 1,
 ) -> bytes:
-    """Build an encoded proposal from fragments that contain ``count`` commands in total."""
+    """Build an encoded proposal from fragments that :func:`encode_commands` returned.
+
+    ``count`` is the total number of commands in all the fragments.
+    """
     whole = Raw(b"".join((_head(count), *commands)))
     fields = (proposer, incarnation, sequence, floor, whole, tokens)
     return _ENCODER.encode(fields if version == 1 else (*fields, version))

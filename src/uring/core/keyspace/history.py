@@ -1,14 +1,14 @@
 """The change history, which serves lagging watches and reads at old revisions.
 
-Each log entry's changes are stored in one or more records.  The history uses these keys:
+Each log entry's changes are stored in one or more history records.  The history uses these keys:
 
 - ``c`` + the record's last revision: the total size of all earlier records, then the changes.
 - ``r``: the current revision, and the total size of all records.
 - ``f``: the *floor*, which is the revision that the history has been compacted to.  Older revisions
   are hidden immediately, and each node deletes their records in the background.
 - ``h``: the oldest revision that this node can read, if that is above the floor.  A snapshot
-  includes only the newest records, so a node that installed one may have less history than its
-  peers.
+  includes only the newest records, so a node that installed a snapshot may have less history than
+  its peers.
 """
 
 from __future__ import annotations
@@ -36,15 +36,16 @@ ALL_RECORDS = _RECORD, b"d"
 """The start and end of the key range that contains all history records."""
 _U64_BYTES = 8
 RECORD_BYTES = 256 << 10
-"""The size above which a record is split, because records are always read whole.  The changes of a
-single revision are never split."""
+"""The size above which a history record is split.  A record is always read whole, so it should be
+small.  The changes of a single revision are never split."""
 KEPT_SHARE = 7 / 8
 """Compaction shrinks the history to this fraction of its limit, so that the next change does not
 trigger another compaction."""
 UNDONE_OVERHEAD = 128
 SNAPSHOT_BYTES = 64 << 20
 PARTIAL_SNAPSHOTS_VERSION = 3
-"""The first cluster version in which a snapshot includes only about SNAPSHOT_BYTES of history."""
+"""The first cluster version in which a snapshot omits old history records, and includes only about
+SNAPSHOT_BYTES of the newest records."""
 
 
 class Record(Struct, frozen=True, gc=False):
@@ -80,9 +81,11 @@ def oldest(state: Readable) -> int:
 
 
 def snapshot_part(state: Readable) -> tuple[tuple[bytes, bytes], dict[bytes, bytes | None]]:
-    """Return the range of old records to omit from a snapshot, and the keys to override in it.
+    """Return how to trim the change history in a snapshot.
 
-    Every node has the newer records, so the result is the same on all nodes.
+    The first item is the key range of the old history records to omit.  The second item maps
+    bookkeeping keys to the values that they must have in the snapshot.  The result is the same on
+    all nodes, because every node has the newer records that remain.
     """
     newest, size = present(state)
     first = _first_after(state, range(oldest(state), newest), size - SNAPSHOT_BYTES)
@@ -91,7 +94,7 @@ def snapshot_part(state: Readable) -> tuple[tuple[bytes, bytes], dict[bytes, byt
 
 
 def compacted_keys(state: Readable) -> tuple[bytes, bytes]:
-    """Return the start and end of the key range that holds the compacted records.
+    """Return the start and end of the key range that holds the compacted history records.
 
     Each node deletes these records at its own pace, so they are not part of the replicated state.
     """
@@ -108,9 +111,10 @@ def _key(revision: int) -> bytes:
 def append(
     transaction: Transaction, revision: int, size: int, events: Sequence[Event]
 ) -> list[Record]:
-    """Store one log entry's changes, set the current ``revision``, and return the new records.
+    """Add one log entry's changes to the history, and return the new history records.
 
-    ``size`` is the total size of all earlier records.
+    ``revision`` is stored as the current revision.  ``size`` is the total size of all earlier
+    records.
     """
     records: list[Record] = []
     size = _store(transaction, [event for event in events if type(event) is Change], size, records)
@@ -125,11 +129,16 @@ def _set_present(transaction: Transaction, revision: int, size: int) -> None:
 def _store(
     transaction: Transaction, changes: list[Change], size: int, records: list[Record]
 ) -> int:
-    """Store ``changes``, append the new records to ``records``, and return the new total size."""
+    """Store ``changes`` in history records, splitting them if they exceed RECORD_BYTES.
+
+    Append the new records to ``records``.  ``size`` is the history's total size so far; return the
+    new total.
+    """
     first = changes[0].revision
     last = changes[-1].revision
     head = size.to_bytes(_U64_BYTES)
-    # Check the raw size first, to avoid encoding large values again after every split.
+    # Check the unencoded size first.  Otherwise, large values would be encoded only to be split,
+    # and then encoded again for each half.
     if sum([len(each.new) + len(each.old) for each in changes]) <= RECORD_BYTES:
         data = encode(changes)
         if first == last or len(data) <= RECORD_BYTES:
@@ -181,7 +190,7 @@ def record_before(state: Readable, name: bytes, revision: int) -> bytes | None:
 
 
 def compact(transaction: Transaction, command: Compact, revision: int) -> CompactResult | Refused:
-    """Raise the floor to the command's revision.  ``revision`` is the current revision."""
+    """Compact the history up to ``command.revision``.  ``revision`` is the current revision."""
     wrong = _refusal(floor(transaction), command.revision, revision)
     if wrong is None and command.revision == floor(transaction):
         wrong = Refused("compacted", f"the history was already compacted to {command.revision}")
@@ -209,14 +218,17 @@ def _refusal(oldest: int, revision: int, newest: int) -> Refused | None:
 
 
 def size_before(state: Readable, revision: int) -> int:
-    """Return the total size of the records that precede the record containing ``revision``."""
+    """Return the total size of all history records that were written before
+    ``revision``'s record.
+    """
     for _, record in state.iterate(_RECORD, _key(revision)):
         return int.from_bytes(record[:_U64_BYTES])
     return present(state)[1]
 
 
 def _first_after(state: Readable, revisions: range, size: int) -> int:
-    """Return the first of ``revisions`` that is preceded by at least ``size`` bytes of history.
+    """Return the first revision in ``revisions`` for which :func:`size_before` is at least
+    ``size``.
 
     Return the end of the range if there is no such revision.
     """
@@ -226,7 +238,10 @@ def _first_after(state: Readable, revisions: range, size: int) -> int:
 
 
 def excess(state: Readable, revisions_max: int, bytes_max: int) -> int:
-    """Return the revision to compact to, or the current floor if no limit is exceeded."""
+    """Return the revision to compact the history to, so that it stays within both limits.
+
+    If neither limit is exceeded, return the revision that the history is already compacted to.
+    """
     newest, size = present(state)
     target = first = floor(state)
     if newest - first > revisions_max:
@@ -294,11 +309,11 @@ def changes_after(state: Readable, revision: int) -> Iterator[Change]:
 
 
 def undo(state: Readable, query: Range, known: Undone | None = None) -> Undone:
-    """Collect the old values of the keys in ``query`` that have changed since its revision.
+    """Collect the old values of the keys in a range that have changed since ``query.revision``.
 
     The caller must first check with :func:`refusal` that the revision is readable.  To avoid
     scanning the same history again, pass an earlier result as ``known``.  That result must be for
-    the same revision, and its range must include this range.
+    the same revision, and its key range must include the query's range.
     """
     known = known or Undone({}, [], query.revision, 0)
     start = query.key

@@ -1,8 +1,8 @@
 """Detects duplicate requests by their idempotency key, and replays the original result.
 
 Applied requests form a bounded FIFO queue, in which each request has a numbered *place*.  The queue
-is part of the replicated state, so every replica evicts a request at the same log entry.  It uses
-these keys:
+is part of the replicated state, so every replica evicts a request at the same log entry.  The queue
+uses these keys:
 
 - ``i`` + idempotency key: the request's place, a hash of its command, and its result.
 - ``j`` + place: the idempotency key.
@@ -13,8 +13,8 @@ Large results are stored separately, under ``q`` + a number, with their counters
 large result has been evicted, a duplicate is still detected, but its outcome is "unknown".
 
 From cluster version 4 on, a request can carry a *stamp*: the queue's next place plus one, as the
-client saw it before its first attempt.  If any attempt was applied, it received that place or a
-later one.  So while that place is still in the queue, an unknown idempotency key proves that the
+client saw it before its first attempt.  Any attempt that was applied received that next place or a
+later place.  So while that place is still in the queue, an unknown idempotency key proves that the
 request is new.  Once the place has been evicted, a duplicate cannot be ruled out, and the request
 is rejected.
 
@@ -67,13 +67,14 @@ _PLACE = struct.Struct(">Q")
 _HASH_BYTES = 16
 _HEAD_BYTES = _PLACE.size + _HASH_BYTES
 _CONVERTED = bytes(_HASH_BYTES)
-"""The placeholder hash for a request migrated from format 1, whose command and result are
-unknown."""
+"""Stored instead of the command's hash for a request that was migrated from storage format 1.  The
+command and result of such a request are unknown."""
 _FINISHED = b"\1" * _HASH_BYTES
-"""The placeholder hash for finished multi-step calls and removed leases, which have no result."""
+"""Stored instead of a command's hash in the queue entries that have no result to replay: finished
+read-modify-write requests, and removed leases."""
 _ENDED_LEASE = b"i\xff"
-"""The key prefix for removed leases.  It cannot clash with an idempotency key, because UTF-8 never
-contains the byte 0xff."""
+"""The key prefix under which the IDs of revoked and expired leases are remembered.  It cannot clash
+with an idempotency key, because UTF-8 never contains the byte 0xff."""
 
 
 class _OtherResult(msgspec.Struct, array_like=True, tag="X"):
@@ -99,15 +100,16 @@ RESULT_UNKNOWN = Refused(
 
 
 def stamp(state: Readable) -> int:
-    """Return the stamp for a call that is about to make its first attempt."""
+    """Return the idempotency stamp for a new request: the queue's next position plus one."""
     following: int = _counters(state)[0]
     return following + 1
 
 
 def is_valid(state: Readable, given: int) -> bool:
-    """Return whether the queue still holds every request applied since the stamp ``given``.
+    """Return whether the idempotency stamp ``given`` is recent enough to detect duplicates.
 
-    A stamp that lies in the future is also invalid: it comes from another cluster, or from before a
+    That is the case if no request has been forgotten that was applied after the stamp was issued.
+    A stamp from the future is also invalid, because it comes from another cluster, or from before a
     backup was restored.
     """
     following, oldest, _ = _counters(state)
@@ -149,14 +151,15 @@ def apply(
     elif isinstance(result, Lease):
         _keep(transaction, name, wanted + _ENCODER.encode(_OtherResult(result, None)))
     elif isinstance(command, Stamped) and isinstance(result, Refused) and result.code == "conflict":
-        # The client treats a conflict as final.  Store it, so that a delayed duplicate cannot
-        # succeed.
+        # The client does not retry after a conflict, and assumes that the request had no effect.
+        # Store the conflict, so that a delayed duplicate cannot succeed later.
         _keep(transaction, name, wanted + _ENCODER.encode(_OtherResult(None, result)))
     return result
 
 
 def _earlier_result(transaction: Transaction, data: bytes | None, batch: Batch) -> Result:
-    # This is the key of a large result: no encoded result starts with that byte.
+    # For a large result, ``data`` is only the key under which the result is stored.  The prefix
+    # identifies such a key, because no encoded result starts with that byte.
     if data and data.startswith(_LARGE):
         data = transaction.get(data)
     if not data:
@@ -170,12 +173,15 @@ def _earlier_result(transaction: Transaction, data: bytes | None, batch: Batch) 
 
 
 def is_finished(state: Readable, call: Call) -> bool:
-    """Return whether a multi-step call has already taken effect or been answered."""
+    """Return whether a read-modify-write request has already been recorded as finished."""
     return state.get(_name(call)) is not None
 
 
 def finish(transaction: Transaction, call: Call) -> None:
-    """Mark a call as finished.  Used for membership changes, which are not applied as commands."""
+    """Record a request as finished, so that its duplicates are detected.
+
+    Membership changes need this function, because they are not applied as commands.
+    """
     if not is_finished(transaction, call):
         _keep(transaction, _name(call), _FINISHED)
 
@@ -203,7 +209,7 @@ def _hash(command: Once) -> bytes:
 
 
 def new_names(transaction: Transaction, commands: Sequence[Once]) -> list[bytes]:
-    """Return the keys under which to record ``commands``, if all of them are new requests.
+    """Return the storage keys under which to remember ``commands``, if all are new requests.
 
     Return an empty list if any stamp or idempotency key is invalid, or if any command is a
     duplicate.
@@ -228,9 +234,10 @@ def keep_all(
     results: Sequence[PutResult],
     batch: Batch,
 ) -> None:
-    """Record the results of several puts in bulk, as :func:`apply` does from cluster version 2 on.
+    """Remember several puts and their results in bulk, so that duplicates are detected.
 
-    ``results`` may be shorter than ``commands``.  The remaining commands are not recorded.
+    The effect is the same as that of :func:`apply` in cluster version 2 and later.  If ``results``
+    is shorter than ``commands``, the commands that have no result are not remembered.
     """
     following, oldest, _ = _counters(transaction)
     records: dict[bytes, bytes | None] = {}
@@ -253,7 +260,7 @@ def keep_all(
 def _keep(
     transaction: Transaction, name: bytes, record: bytes, is_limited_by_size: bool = False
 ) -> None:
-    """Add a request's hash and result to the queue, evicting the oldest if it is full."""
+    """Add a request's record to the queue, and evict the oldest requests if the queue is full."""
     following, oldest, size = _counters(transaction)
     place = _PLACE.pack(following)
     transaction.put(name, place + record)

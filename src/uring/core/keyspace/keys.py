@@ -43,8 +43,8 @@ Keep = Callable[[bytes, bytes], KeyValue]
 AUTH = SYSTEM + b"auth"
 """The system key that stores all access tokens."""
 AUTH_REVISION = b"v"
-"""The key that holds a copy of AUTH's mod revision.  Every batch checks this revision, and the copy
-avoids reading AUTH's value, which can be 100 kB."""
+"""The key that holds the revision at which AUTH last changed.  Every batch of commands checks that
+revision, so it is stored separately to avoid reading AUTH's value, which can be 100 kB."""
 _SORT_KEYS = {
     "key": attrgetter("name"),
     "value": attrgetter("value"),
@@ -70,8 +70,8 @@ class Batch(Struct):
     ending: dict[int, list[bytes]] = {}
     """The prefetched key names of the leases that upcoming commands will remove, by lease ID."""
     compared: bytes = b""
-    """The first key that the latest transaction compared.  An Unlock request goes on to revoke this
-    key's lease, so the name saves a lookup."""
+    """The first key that the latest transaction compared.  An Unlock request revokes that key's
+    lease next, and knowing the key saves a scan for the lease's keys."""
     auth_changed: bool = False
     has_omitted: bool = False
     """Whether values were omitted from any result (see omitted_values.py)."""
@@ -154,7 +154,10 @@ def delete(
 def delete_all(
     transaction: Transaction, items: Sequence[KeyValue], batch: Batch, label: str = ""
 ) -> DeleteResult:
-    """Delete keys that were just read.  As with :func:`put`, the caller increments the revision."""
+    """Delete ``items``, which must be the keys' current records, at ``batch.revision + 1``.
+
+    The caller increments ``batch.revision`` afterwards.
+    """
     revision = batch.revision + 1
     detached: dict[int, list[bytes]] = {}
     for item in items:
@@ -235,7 +238,9 @@ def _read_page(
     left: int,
     keep: Keep,
 ) -> RangeResult:
-    """Read ``keys`` until the query's limit is reached or ``left`` bytes have been read."""
+    """Build a range result from ``keys``, stopping at ``query.limit`` keys or after
+    ``left`` bytes.
+    """
     found: list[KeyValue] = []
     limit = query.limit
     needs_all = bool(query.sort or any(query.create) or any(query.mod))

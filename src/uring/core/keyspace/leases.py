@@ -3,8 +3,9 @@
 The replicated state contains no timestamps: a lease has only a TTL and a count of its renewals in
 the log.  The leader tracks the time (uring.raft_node.maintenance.lease_expiry) and proposes a
 command to expire the lease.  That command includes the renewal count, so it has no effect if a
-renewal reaches the log first.  It also includes the leader's term, because a later leader may have
-confirmed renewals without logging them (uring.raft_node.requests.lease_renewals).
+renewal reaches the log first.  The command also includes the leader's term, and has no effect in a
+later term, because a later leader may have confirmed renewals without logging them
+(uring.raft_node.requests.lease_renewals).
 
 Leases use these keys:
 
@@ -51,20 +52,27 @@ _ID = struct.Struct(">Q")
 ID_END = 1 << 64
 EARLIER_ID_END = 1 << 63
 LARGER_IDS_VERSION = 3
-"""The first cluster version that allows IDs of 2**63 and above, which represent etcd's negative
-IDs."""
+"""The first cluster version that allows lease IDs of 2**63 and above.  The etcd API maps negative
+lease IDs to that range."""
 UNLOGGED_RENEWALS_VERSION = 4
-"""The first cluster version in which renewals bypass the log, and expiries include a Raft term."""
+"""The first cluster version in which lease renewals bypass the Raft log, and in which a command to
+expire a lease includes the leader's term."""
 RESERVED_IDS = 0xA00000
-"""Nodes assign only lease IDs above this value.  A key whose last component is its lease ID in
-hexadecimal counts as a lock, so with lease 1, ``customer/1`` would be mistaken for a lock."""
+"""Nodes assign only lease IDs above this value, so that ordinary keys are not mistaken for locks.
+
+A key counts as a lock if its last path component is its lease ID in hexadecimal.  If small IDs were
+assigned, the key ``customer/1`` would look like a lock whenever it was attached to lease 1.
+"""
 ID_STEPS = (1,) * 16 + (1000,) * 128
-"""The increments to try when searching for a free lease ID.  They can skip a run of 100,000 IDs
-that clients have chosen themselves."""
+"""The successive increments to try when the next lease ID is already in use.  The large steps get
+past as many as 100,000 consecutive IDs that clients have chosen themselves."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
 GRANTS = 1 << 31
-"""The spacing between initial renewal counts.  Leases that reuse an ID start counting at different
-multiples of this value, so an expiry for the old lease cannot match the new lease."""
+"""When a client chooses a lease's ID, the lease's renewal count starts at a multiple of this value.
+
+Each grant uses a different multiple.  If the client reuses an ID, a delayed Expire command for the
+old lease therefore cannot match the new lease's renewal count.
+"""
 
 
 def _record(lease: int) -> bytes:
@@ -149,7 +157,7 @@ def keys_of_neighbours(
 
 
 def attached(transaction: Transaction, names: list[bytes], work: Work) -> Iterator[KeyValue]:
-    """Yield the keys named by :func:`keys_of`, and count the reads in ``work``."""
+    """Yield a KeyValue for each of a lease's key ``names``, and add the reads to ``work``."""
     work.keys += len(names)
     for name, record in read_all(transaction, names):
         if record is not None:
@@ -179,7 +187,10 @@ def holders(state: Readable, query: GetLeases) -> LeaseHolders:
 
 
 def refusal(state: Readable, lease: int, more: int) -> str:
-    """Return an error message if ``lease`` cannot take ``more`` keys, or else an empty string."""
+    """Return an error message if ``lease`` is not alive or has no room for ``more`` keys.
+
+    Otherwise, return an empty string.
+    """
     ttl_ms, _, count = _TRIPLE.unpack(_read(state, lease) or bytes(_TRIPLE.size))
     if not ttl_ms:
         return f"lease {lease} does not exist, or has expired"
@@ -189,7 +200,11 @@ def refusal(state: Readable, lease: int, more: int) -> str:
 
 
 def other_keys(names: Sequence[bytes], prefixes: tuple[bytes, ...]) -> Refused | None:
-    """Return an error if a token restricted to ``prefixes`` may not delete a lease's keys."""
+    """Return an error unless all ``names`` are client keys that start with one of ``prefixes``.
+
+    ``names`` are a lease's keys, and ``prefixes`` are those that an access token is restricted to.
+    The token may revoke the lease only if it has access to every key that would be deleted.
+    """
     if any(name[:1] == SYSTEM for name in names):
         why = (
             "only a token without prefixes can end this lease, because a node of the ring holds it"
@@ -201,7 +216,10 @@ def other_keys(names: Sequence[bytes], prefixes: tuple[bytes, ...]) -> Refused |
 
 
 def attach(transaction: Transaction, lease: int, name: bytes) -> None:
-    """Attach a key to ``lease``.  The key must be unattached; check :func:`refusal` first."""
+    """Attach a key that has no lease to ``lease``.
+
+    This does not check that the lease is alive and has room.  Use :func:`refusal` for that.
+    """
     transaction.put(_attached(lease, name), b"")
     add_to_count(transaction, lease, 1)
 
@@ -277,11 +295,14 @@ def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
 
 
 def term_of_ends(term: int, cluster_version: int) -> int:
-    """Return the term that an expiry must carry to take effect in a log entry of ``term``.
+    """Return the term that a lease expiry command must carry in order to take effect.
 
-    Return 0 if the cluster version predates unlogged renewals.  Pass the version from the state,
-    not from the batch.  Otherwise an expiry that was proposed before an upgrade could remove a
-    lease whose renewal was confirmed after the upgrade.
+    The result is ``term``, the term of the log entry that contains the command.  If the cluster
+    version still logs every renewal, expiry commands carry no term, and the result is 0.
+
+    ``cluster_version`` must be the cluster's current version, not the version recorded in the
+    batch.  Otherwise an expiry that was proposed before an upgrade could remove a lease whose
+    renewal was confirmed after the upgrade.
     """
     return term if cluster_version >= UNLOGGED_RENEWALS_VERSION else 0
 

@@ -1,8 +1,9 @@
 """Omits values from the large results of write transactions, and fills them in later.
 
 Every node applies a transaction in its reactor thread, but only the node that replies to the client
-needs the result.  Holding on to 64 MiB of values is much slower than just counting their size,
-because the memory has to be freshly allocated.
+needs the values that the transaction read.  Keeping up to 64 MiB of values would be much slower
+than just counting their size, because the memory has to be freshly allocated.  So all nodes omit
+the values, and the replying node reads them again with :func:`complete`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from uring.core.keyspace.records import KeyValue, value_start
 from uring.core.keyspace.state import Readable
 
 SMALL_BYTES = 512
-"""Records up to this size are never omitted."""
+"""Records of up to this many bytes always keep their value."""
 
 
 class Omitted(bytes):
@@ -31,7 +32,10 @@ class Omitted(bytes):
 
 @define(eq=False)
 class Omitter:
-    """Builds the result items for one transaction's ranges, omitting values once they get large."""
+    """Builds the result items for one transaction's range reads.
+
+    Once the results exceed ONCE_RESULT_BYTES_MAX in total, further items have their value omitted.
+    """
 
     revision: int
     """The revision before the transaction."""
@@ -40,8 +44,9 @@ class Omitter:
 
     def __call__(self, name: bytes, record: bytes) -> KeyValue:
         item = KeyValue(name, record)
-        # Omit nothing while the result is small enough to be stored for an idempotency key: a
-        # stored result is replicated state, and must be complete.
+        # A result of up to ONCE_RESULT_BYTES_MAX may be stored, to be replayed to a duplicate
+        # request.  A stored result is replicated state and must be complete, so omit nothing below
+        # that size.
         if (
             self._kept <= ONCE_RESULT_BYTES_MAX
             or len(record) <= SMALL_BYTES
@@ -79,7 +84,8 @@ def complete(state: Readable, result: Any) -> Any:
     for name, head in heads.items():
         if (record := state.get(name)) is not None and record.startswith(head):
             found[name] = record
-    # Include the transaction's own revision, because it may have changed a key after reading it.
+    # Look for the remaining values in the change history.  Start at the transaction's own revision,
+    # because the transaction may have changed a key after reading it.
     changes = history.changes_after(state, result.revision - 1)
     while len(found) < len(heads) and (change := next(changes, None)) is not None:
         if change.name in heads and change.old.startswith(heads[change.name]):

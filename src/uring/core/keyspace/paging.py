@@ -1,9 +1,9 @@
 """A cache of cursors, which speeds up paginated reads and recurring counts.
 
-etcd's API reports the number of remaining keys with every page, and reading a page at an old
-revision requires undoing all later changes.  Doing this from scratch for each page would take
-quadratic time, so a cursor saves both results for the next page.  Cursors also help with metrics,
-which regularly count large ranges in which few keys have changed.
+Each page of a range needs two expensive results.  The etcd API reports the number of remaining keys
+with every page, and reading at an old revision requires undoing all later changes.  Computing both
+from scratch for each page would take quadratic time, so a cursor saves them for the next page.
+Cursors also help with metrics, which regularly count large ranges in which few keys have changed.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from uring.core.keyspace.state import Readable
 
 CURSORS_MAX = 256
 CURSORS_BYTES = 32 << 20
-"""The memory limit for the old values held by all cursors.  The newest cursor may use
-twice this."""
+"""The memory limit, in bytes, for the old values held by all cursors together.  The newest cursor
+may exceed the limit, up to twice this size."""
 KEPT_COUNT_MIN = 1000
-"""The smallest count worth caching.  Smaller counts are cheap, and would only evict other
-cursors."""
+"""A range's key count is cached only if it is at least this large.  Smaller ranges are cheap to
+count again, and caching them would evict more useful cursors."""
 
 
 @frozen

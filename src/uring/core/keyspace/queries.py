@@ -30,11 +30,14 @@ from uring.core.keyspace.work_budget import Budget, Metered, OverBudget
 
 
 def answer(state: Readable, queries: Sequence[Query], cursors: Cursors | None = None) -> list[Any]:
-    """Run one request's queries.  If together they exceed the budget, every result is Refused."""
+    """Run one request's queries, and return a result for each.
+
+    If the queries together read more than the work budget allows, every result is Refused.
+    """
     try:
         if len(queries) == 1 and type(queries[0]) is Range:
-            # A single range needs no budget: it reads each key at most once, and limits its own
-            # result.
+            # A single range query needs no work budget, because it reads each key at most once and
+            # limits the size of its own result.
             return [_Request(state, cursors).read(queries[0])]
         budget = Budget(QUERY_KEYS_MAX, QUERY_BYTES_MAX)
         return answer_within(state, queries, budget, cursors=cursors)
@@ -51,7 +54,8 @@ def answer_within(
 ) -> list[Any]:
     """Run one request's queries, and raise OverBudget if they exceed ``budget``.
 
-    See :class:`Metered` for ``charges_values``.
+    If ``charges_values`` is true, the size of the values counts even in scans that return only
+    keys.
     """
     request = _Request(Metered(state, budget, charges_values=charges_values), cursors)
     return [request.answer(query) for query in queries]

@@ -27,7 +27,10 @@ _VERSION_MAX = (1 << 32) - 1
 
 
 class KeyValue(Struct, frozen=True, array_like=True, gc=False):
-    """A key's name and record.  The record's fields are decoded on access."""
+    """A key as it is stored: its prefixed name and its encoded record.
+
+    The properties decode the record's fields on access.
+    """
 
     name: bytes
     record: bytes
@@ -50,7 +53,7 @@ class KeyValue(Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def version(self) -> int:
-        """The number of changes since the key was created."""
+        """The number of times that the key has been stored since it was created, starting at 1."""
         return int.from_bytes(self.record[16:20])
 
     @property
@@ -60,7 +63,7 @@ class KeyValue(Struct, frozen=True, array_like=True, gc=False):
 
 
 MISSING = KeyValue(b"", bytes(_HEAD_BYTES))
-"""The placeholder for a missing key in comparisons.  All its numeric fields are 0."""
+"""Stands in for a missing key in a transaction's comparisons.  All its numeric fields are 0."""
 
 
 def lease_of(record: bytes) -> int:
@@ -82,7 +85,10 @@ def value_start(record: bytes) -> int:
 
 
 def new_record(old: bytes | None, revision: int, value: bytes, lease: int = 0) -> bytes:
-    """Return the record for a put at ``revision``.  ``old`` is the key's current record, if any."""
+    """Return the new record for a key that is stored at ``revision``.
+
+    ``old`` is the key's current record, or None if the key does not exist.
+    """
     if old is None:
         created = revision
         version = 1

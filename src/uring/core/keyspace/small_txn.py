@@ -1,10 +1,11 @@
 """A fast path for small transactions: no nesting, no ranges, and little data.
 
-Locks, jobs and Kubernetes all send such transactions.  They cannot exceed a budget, so they need
-fewer checks than the general path in :mod:`uring.core.keyspace.txn`.  Both paths must produce the
-same result and count the same work, because a replica running another release may take the other
-path for the same entry.  The fast path never rejects a transaction; it falls back to the general
-path instead.
+Locks, jobs and Kubernetes all send small transactions.  A small transaction cannot exceed the work
+budget, so it needs fewer checks than the general path in :mod:`uring.core.keyspace.txn` makes.
+
+Both paths must produce the same result and count the same work, because a replica running another
+release may take the other path for the same log entry.  The fast path never rejects a transaction;
+it falls back to the general path instead.
 """
 
 from __future__ import annotations
@@ -30,9 +31,11 @@ from uring.core.keyspace.records import KEY_SPACES
 from uring.core.keyspace.state import Transaction
 
 BYTES_MAX = 256 << 10
-"""The maximum total size of the keys that a small transaction compares, reads and replaces."""
+"""The maximum number of bytes, in names and records, that a small transaction may read or
+replace."""
 PREFETCHED_PUTS = 32
-"""With more puts than this, their old values are prefetched in bulk.  For fewer, that is slower."""
+"""If a branch has more puts than this, the keys' old values are prefetched in bulk.  With fewer
+puts, reading the keys one by one is faster."""
 _NAME_BYTES_MAX = KEY_BYTES_MAX + 1
 
 
@@ -64,10 +67,10 @@ def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | N
 def _run(
     transaction: Transaction, command: Txn, succeeded: bool, batch: Batch, size: int
 ) -> TxnResult | None:
-    """Run one branch and count its work.  Return None to fall back to the general path.
+    """Run the ``then`` or ``otherwise`` branch, and add its cost to ``batch.work``.
 
-    ``size`` is the number of bytes that the comparisons have already read.  After a fallback, the
-    caller must undo any changes.
+    ``size`` is the number of bytes that the comparisons have already read.  Return None if the
+    transaction needs the general path after all.  The caller must then undo any changes.
     """
     ops: tuple[Any, ...] = command.then if succeeded else command.otherwise
     revision = batch.revision
@@ -93,7 +96,7 @@ def _run(
             results.append(keys.delete(transaction, name, old, batch, command.label))
     batch.work.parts += len(command.compares) + len(command.then) + len(command.otherwise)
     batch.work.size += size
-    if len(ops) > 1:  # A single operation is as cheap as a plain put.
+    if len(ops) > 1:  # A single operation is too cheap to need the check for heavy work.
         batch.work.check()
     return TxnResult(revision, succeeded, tuple(results))
 
@@ -116,7 +119,11 @@ def _are_plain(compares: tuple[Compare, ...]) -> bool:
 
 
 def _is_flat(branch: tuple[Op, ...]) -> bool:
-    """Return whether every operation uses a single key, and is valid in any state and version."""
+    """Return whether every operation in ``branch`` is simple enough for the fast path.
+
+    Each operation must use a single key, and must be valid whatever the stored keys and the cluster
+    version are.
+    """
     changed: set[bytes] = set()
     for op in branch:
         if type(op) is Put:

@@ -13,7 +13,7 @@ SORTED_AT_ONCE = 20_000
 def sorted_in_parts(
     items: list[T], key: Callable[[T], Any] = lambda item: item, reverse: bool = False
 ) -> list[T]:
-    """Like ``sorted``, but work in chunks, so that other threads can take the GIL."""
+    """Like ``sorted``, but sort in chunks and merge them, so other threads can take the GIL."""
     parts = [
         sorted(items[start : start + SORTED_AT_ONCE], key=key, reverse=reverse)
         for start in range(0, len(items), SORTED_AT_ONCE)

@@ -78,11 +78,12 @@ _PAIR = struct.Struct(">II")
 
 
 class Applied(Struct, frozen=True):
-    """The outcome of applying one log entry.
+    """The outcome of applying one log entry, which holds a batch of commands.
 
-    ``results`` is None if the batch is a duplicate.  If the access tokens changed, ``results``
-    covers only the commands up to that change, and the remaining commands were not applied.
-    ``proposer`` is 0 if the entry does not contain a valid batch.
+    ``results`` has one item for each command that was applied, or is None if the batch is a
+    duplicate.  If the access tokens have changed since the commands were authorized, the commands
+    after that change are not applied and have no results.  ``proposer`` is 0 if the entry does not
+    contain a valid batch.
     """
 
     proposer: int
@@ -94,15 +95,16 @@ class Applied(Struct, frozen=True):
     """The new state of each lease that the entry granted, renewed or removed."""
     auth_changed: bool = False
     records: list[Record] = []
-    """The records that the entry added to the history."""
+    """The records that the entry added to the change history."""
     floor: int = 0
     """The new oldest readable revision if the entry compacted the history, or else 0."""
     is_postponed: bool = False
-    """Whether the commands that have no result must be proposed again.  This happens if this entry
-    or an earlier entry from the same proposer exhausted its budget, or if an earlier batch is
-    missing."""
+    """If True, the commands that have no result were postponed, and must be proposed again.  This
+    happens if this entry or an earlier entry from the same node exhausted its work budget, or if
+    one of that node's earlier batches is missing from the log."""
     has_omitted: bool = False
-    """Whether values were omitted from the results.  ``omitted_values.complete`` restores them."""
+    """Whether values were omitted from large results, to save memory.  ``omitted_values.complete``
+    fills them in."""
 
 
 @frozen
@@ -113,9 +115,10 @@ class StateMachine:
     """Running totals of the work done.  The node uses them to pace itself and to show progress."""
 
     def apply(self, transaction: Transaction, index: int, data: bytes, term: int = 0) -> Applied:
-        """Apply the log entry at ``index``.  Malformed ``data`` is skipped, and never raises.
+        """Apply the log entry at ``index``.  If ``data`` is malformed, skip it without raising.
 
-        ``term`` is the result of :func:`uring.core.keyspace.leases.term_of_ends` for this entry.
+        ``term`` is the Raft term that a lease expiry in this entry must carry to take effect.
+        Compute it with :func:`uring.core.keyspace.leases.term_of_ends`.
         """
         try:
             batch = decode(data)
@@ -188,8 +191,8 @@ class StateMachine:
     def raise_counters(self, transaction: Transaction, by: int) -> None:
         """Skip past any revisions and lease IDs that a previous cluster may have assigned.
 
-        This ensures that the previous cluster's ETags, fencing tokens and lease IDs match nothing
-        in the new cluster, and that its watches resume with a snapshot.
+        Afterwards, the previous cluster's ETags, fencing tokens and lease IDs match nothing in this
+        cluster.  A watch that resumes from one of the old revisions starts over with a snapshot.
         """
         history.skip_revisions(transaction, by)
         leases.skip_ids(transaction, self.revision(transaction))
@@ -216,10 +219,10 @@ def _must_wait(transaction: Transaction, batch: Proposal) -> bool:
 
 
 def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) -> list[Result]:
-    """Apply commands until the entry's budget is exhausted.  At least one command is applied.
+    """Apply commands in order, until the log entry's work budget is exhausted.
 
-    Also stop after a command changes the access tokens, because the remaining commands were
-    authorized against the old tokens.
+    At least one command is always applied.  Also stop after a command that changes the access
+    tokens, because the remaining commands were authorized against the old tokens.
     """
     work = batch.work
     results = list[Result]()
@@ -248,7 +251,7 @@ def _apply_all(transaction: Transaction, commands: list[Command], batch: Batch) 
 
 
 def _fast_path(command: Command) -> Callable[..., list[Any]] | None:
-    """Return the function that handles consecutive commands of this kind in bulk, or None."""
+    """Return the function that handles a run of commands like ``command`` in bulk, or None."""
     if type(command) is Revoke or isinstance(command, Expire):
         return _prepare_endings
     if type(command) is Stamped or type(command) is Once:
@@ -274,10 +277,10 @@ def _prepare_endings(
 def _put_all_once(
     transaction: Transaction, commands: list[Any], batch: Batch, size_end: int
 ) -> list[Any]:
-    """Apply plain puts that have idempotency keys, which is how uring's clients send them.
+    """Apply in bulk the plain puts that have idempotency keys, as uring's own clients send them.
 
-    If any put is a duplicate or has an invalid key or stamp, apply nothing and return an empty
-    list, so that the caller falls back to applying the puts one by one.
+    If any put is a duplicate, or has an invalid idempotency key or stamp, apply nothing and return
+    an empty list.  The caller then falls back to applying the puts one by one.
     """
     names = idempotency.new_names(transaction, commands) if batch.version > 1 else []
     if not names:
@@ -288,7 +291,10 @@ def _put_all_once(
 
 
 def _is_plain_put(command: Command) -> bool:
-    """Return whether ``command`` is a put of a client key, with no lease, valid in any version."""
+    """Return whether ``command`` is a put that qualifies for the fast path, :func:`_put_all`.
+
+    The put must store a client key without a lease, and must be valid in every cluster version.
+    """
     return (
         type(command) is Put
         and not command.lease
@@ -336,7 +342,7 @@ def _apply(transaction: Transaction, command: Command, batch: Batch) -> Result:
 def _change(
     transaction: Transaction, command: Put | DeleteRange | Txn, batch: Batch, is_kept: bool = False
 ) -> Result:
-    """Apply a transaction, or a single operation as a transaction."""
+    """Apply a transaction.  A single Put or DeleteRange is wrapped in a transaction first."""
     whole = command if isinstance(command, Txn) else Txn((), (command,))
     batch.compared = whole.compares[0].key if whole.compares else b""
     if batch.version == 1:
@@ -386,8 +392,8 @@ def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch)
     is_outdated = isinstance(command, Expire) and _is_outdated(command, lease, batch)
     is_remembered = batch.version >= idempotency.STAMPS_VERSION
     if not lease.is_ending and (not lease.alive or is_outdated):
-        # The revocation may have overtaken the grant.  Remember the ID, so that the late grant
-        # fails.
+        # If the lease does not exist, this command may have overtaken the command that grants it.
+        # Remember the ID, so that the late grant fails.
         if is_remembered and not lease.alive:
             idempotency.note_end(transaction, lease.id)
         return lease
@@ -412,11 +418,16 @@ def _is_outdated(command: Expire, lease: Lease, batch: Batch) -> bool:
 
 
 def _end_in_parts(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
-    """Delete a lease and its keys.  If they are too large for one revision, delete only a chunk."""
+    """Delete a lease and its keys.
+
+    If the keys are too large to delete at one revision, delete only some of them, and mark the
+    lease as ending.  Later commands delete the rest.
+    """
     size_max = LEASE_PART_BYTES if lease.is_ending else DELETED_BYTES_MAX
     read_before = batch.ending.pop(lease.id, None)
     if batch.compared and leases.is_only_key(transaction, lease.id, batch.compared):
-        # Avoid scanning for the lease's keys, which would take half the time of an Unlock request.
+        # The previous transaction compared the lease's only key, as in an Unlock request.  Use that
+        # name instead of scanning for the lease's keys, which would double the request's cost.
         names = [batch.compared]
     else:
         batch.work.check(leases.count_keys(transaction, lease.id))
@@ -455,8 +466,8 @@ def _raise_counters(transaction: Transaction, command: RaiseCounters, batch: Bat
         return Refused("bad_request", f"the revision can be raised to at most {REVISION_MAX}")
     leases.skip_ids(transaction, command.lease)
     if command.revision > batch.revision:
-        # Write a dummy key, because the history and watches notice a new revision only through a
-        # change.
+        # Write a dummy key at the new revision.  The change history and the watches notice a
+        # revision only if a key changed in it.
         batch.revision = command.revision - 1
         keys.put(transaction, Put(_RAISED, b""), batch)
         batch.revision += 1

@@ -1,9 +1,9 @@
 """Chooses the starting revision for a cluster that replaces another, as after a restore.
 
-Fencing tokens are revisions, so the revision must never decrease.  A backup does not show how far
-its cluster advanced afterwards, or how far earlier restores of the same backup advanced.  The wall
-clock provides an upper bound for all of those clusters, because it is scaled to count faster than
-any cluster does.
+Fencing tokens are revisions, so the new cluster must start above every revision that was ever used.
+The backup cannot provide that number: the original cluster kept running after the backup was taken,
+and so did any cluster that was restored from it earlier.  The starting revision is therefore
+derived from the wall clock, scaled to count faster than any cluster does.
 """
 
 EPOCH = 1_735_689_600
@@ -11,8 +11,9 @@ EPOCH = 1_735_689_600
 PER_SECOND = 100_000
 """An upper bound on the average number of revisions or lease IDs that a cluster assigns per second.
 
-At this rate, the revision stays below 2**47 until 2069.  That matters because ring members number
-their transfers by shifting a revision left by 16 bits, and programs store those numbers in 64 bits.
+At this rate, the revision stays below 2**47 until 2069.  That bound matters because ring members
+compute the ID of a partition transfer by shifting a revision left by 16 bits, and programs store
+those IDs as 64-bit integers.
 """
 REVISION_MAX = 1 << 52
 """The highest revision that a cluster may skip to.  It keeps fencing tokens below 2**53, the limit

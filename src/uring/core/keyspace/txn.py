@@ -42,9 +42,11 @@ from uring.core.keyspace.work_budget import Budget, Metered, OverBudget
 
 NOTHING_TO_KEEP = "the key does not exist, so that it has no value or lease to keep"
 PREFETCHED_OPERATIONS = 16
-"""If a branch has more operations than this, the old values of its puts are prefetched in bulk."""
+"""If a branch has more operations than this, the old values of the keys that it stores are
+prefetched in bulk."""
 PREFETCHED_COMPARISONS = 64
-"""The prefetch threshold for comparisons.  It is higher because their keys are usually cached."""
+"""If a transaction has more comparisons than this, the compared keys are prefetched in bulk.  This
+threshold is higher than that for operations, because compared keys are usually cached."""
 
 
 class Conflict(Exception):
@@ -113,18 +115,23 @@ def finish(command: Txn, result: TxnResult, batch: Batch, before: int) -> TxnRes
 
 @define(eq=False)
 class Run:
-    """Runs the operations of one transaction.  Its methods may raise Conflict or OverBudget."""
+    """Runs the operations of one transaction.
+
+    The methods raise Conflict if an operation is impossible in the current state, and OverBudget if
+    the transaction exceeds one of its limits.
+    """
 
     transaction: Transaction
     state: Metered
-    """A view of ``transaction`` that charges reads to the budget."""
+    """A view of ``transaction`` whose reads count against the work budget."""
     batch: Batch
     label: str
     _omitter: Omitter | None = field(default=None, init=False)
     _changes: int = field(default=0, init=False)
     _deleted: int = field(default=0, init=False)
     _replaced: int = field(default=0, init=False)
-    """The total bytes deleted or replaced, which the history must store in a single record."""
+    """The total size in bytes of the keys deleted or replaced so far.  It is limited because their
+    old values must fit in a single history record."""
     _leases: dict[int, None] = field(factory=dict, init=False)
     """The IDs of the leases that the transaction attached keys to, as an ordered set."""
 
@@ -199,7 +206,11 @@ class Run:
             )
 
     def check_leases(self) -> None:
-        """Check each lease's key limit at the end, so that only the net change counts."""
+        """Raise Conflict if the transaction has left a lease with too many keys.
+
+        This check runs after all operations, so that keys that the transaction detached are
+        subtracted.
+        """
         for lease in self._leases:
             self._check_lease(lease)
 

@@ -46,9 +46,10 @@ def largest_value(op: Op) -> int:
 
 
 def problem(txn: Txn, version: int = 1, is_query: bool = False) -> str:
-    """Return an error message if ``txn`` is invalid in this cluster version, or an empty string.
+    """Return an error message if ``txn`` is invalid, or else an empty string.
 
-    Reading old revisions is allowed only if ``is_query`` is true.
+    ``version`` is the cluster version whose limits apply.  ``is_query`` says that the transaction
+    is read-only, which allows it to read old revisions.
     """
     wrong = _problem(txn, 1, version, is_query)
     if wrong:
@@ -106,8 +107,8 @@ class _Ranges:
         if first < end:
             low = bisect_left(self.bounds, first)
             high = bisect_right(self.bounds, end)
-            # A bound at an odd index falls inside an existing range, so the ranges merge and the
-            # bound is dropped.
+            # If a new bound would be inserted at an odd index, it falls inside an existing range.
+            # The two ranges then merge, so that bound is not needed.
             added = [bound for bound, place in ((first, low), (end, high)) if place % 2 == 0]
             self.bounds[low:high] = added
 
@@ -120,7 +121,10 @@ class _Ranges:
 
 
 def _has_distinct_keys(ops: tuple[Op, ...]) -> bool:
-    """Return whether each operation uses a different single key: a cheap duplicate check."""
+    """Return whether every operation uses a single key, and no two use the same key.
+
+    If so, no key is changed twice, and the caller can skip the slower check in :func:`_changed`.
+    """
     names = {
         op.key for op in ops if not isinstance(op, Txn) and (isinstance(op, Put) or not op.end)
     }

@@ -39,15 +39,21 @@ DELETED_BYTES_MAX = 32 << 20
 RANGE_BYTES_MAX = 64 << 20
 UNLIMITED = Budget(maxsize, maxsize)
 UNKEPT_READS = Budget(2_000_000, 1 << 30)
-"""The budget for ranges whose results are not stored for an idempotency key.  Limiting these reads
-cannot make replicas diverge.  Current nodes never propose such large reads, but without a limit, a
-log that contains one could not be applied."""
+"""The work budget for range reads in a transaction that has no idempotency key.
+
+Release 0.1.0 had no such budget, but adding it cannot make replicas diverge, because the results
+are not stored.  Current nodes never propose reads this large.  Without the budget, an old log that
+contains such a read could not be applied.
+"""
 
 
 def apply(
     transaction: Transaction, command: Txn, batch: Batch, is_kept: bool = False
 ) -> TxnResult | Refused:
-    """Apply or reject a transaction.  Pass ``is_kept`` if its result is stored for idempotency."""
+    """Apply a transaction, or return Refused and change nothing.
+
+    ``is_kept`` says that the result will be stored under an idempotency key.
+    """
     batch.work.parts += txn_validation.count_parts(command)
     wrong = txn_validation.problem(command)
     if wrong:
@@ -98,7 +104,7 @@ def _conflict(state: Readable, ops: Iterator[Op]) -> str:
 
 @define(eq=False)
 class _Run(txn.Run):
-    """Runs operations without checking limits on changes, because _conflict() already has."""
+    """Runs a transaction's operations.  :func:`_conflict` has already checked the write limits."""
 
     def read(self, op: Range, revision: int) -> RangeResult:
         try:
@@ -120,7 +126,8 @@ def end_lease(transaction: Transaction, lease: Lease, batch: Batch) -> Lease:
     size = 0
     for item in leases.attached(transaction, leases.keys_of(transaction, lease.id), batch.work):
         size += len(item.record)
-        # One revision's history record cannot hold more, so delete the rest at the next revision.
+        # The history record for one revision is limited in size.  When the limit is reached, delete
+        # the keys collected so far, and continue at the next revision.
         if size > DELETED_BYTES_MAX:
             batch.revision = keys.delete_all(transaction, part, batch).revision
             part = []

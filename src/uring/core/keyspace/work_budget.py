@@ -15,8 +15,8 @@ from msgspec import Struct
 from uring.core.keyspace.state import Readable
 
 CHECKED_KEYS, CHECKED_BYTES = 128, 8 << 10
-"""Scans call :meth:`Work.check` every CHECKED_KEYS keys, and after any record of CHECKED_BYTES or
-more."""
+"""A scan calls :meth:`Work.check` after every CHECKED_KEYS keys, and after any record that has at
+least CHECKED_BYTES bytes."""
 
 
 class OverBudget(Exception):
@@ -27,10 +27,10 @@ class Budget(Struct, frozen=True):
     """The maximum amount of work that a request may do."""
 
     keys: int
-    """The number of keys visited in ranges.  Single keys are already limited by the
-    request's size."""
+    """The maximum number of keys to visit in ranges.  Lookups of single keys do not count, because
+    the request's size already limits their number."""
     size: int
-    """The total size in bytes of the names and records read."""
+    """The maximum total size, in bytes, of the key names and records to read."""
 
 
 @define(eq=False)
@@ -40,14 +40,15 @@ class Work:
     parts: int = 0
     """The number of commands, plus the comparisons and operations in them."""
     alone: int = 0
-    """The number of commands applied one by one, which is much slower than applying puts
-    in bulk."""
+    """The number of commands that were applied one by one.  They are counted separately because
+    each costs much more than a put that is applied in bulk."""
     keys: int = 0
     """The number of keys visited in ranges, or deleted along with their leases."""
     size: int = 0
     """The total size in bytes of the names and records read, replaced or deleted."""
     check_from: int = maxsize
-    """The value of ``steps`` at which :meth:`check` calls ``on_heavy``.  It fires only once."""
+    """The threshold for heavy work: :meth:`check` calls ``on_heavy`` once ``steps`` reaches this
+    value.  The threshold is then cleared, so the callback runs only once."""
     on_heavy: Callable[[], None] = lambda: None
 
     @property
@@ -56,7 +57,11 @@ class Work:
         return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
 
     def check(self, coming: int = 0) -> None:
-        """Call ``on_heavy`` if ``steps`` plus the ``coming`` steps reach ``check_from``."""
+        """Call ``on_heavy`` if the work has reached the threshold ``check_from``.
+
+        ``coming`` is the number of steps that the caller is about to take.  They count as already
+        done.
+        """
         if self.steps + coming >= self.check_from:
             self.check_from = maxsize
             self.on_heavy()
@@ -64,13 +69,17 @@ class Work:
 
 @define(eq=False)
 class Metered:
-    """Wraps a state to count all reads in a Work, and raises OverBudget if they exceed a budget."""
+    """A view of the state that adds every read to the running totals in a :class:`Work`.
+
+    A read raises OverBudget once the reads through this view exceed the budget.
+    """
 
     _state: Readable
     _budget: Budget
     _work: Work = field(factory=Work)
     _charges_values: bool = False
-    """Whether key-only scans are also charged for the values, which the disk reads anyway."""
+    """If True, scans that return only keys count the size of the values too, because the disk has
+    to read the values anyway."""
     _keys_max: int = field(init=False)
     _size_max: int = field(init=False)
 
@@ -112,7 +121,9 @@ class Metered:
             yield key
 
     def exempt(self, size: int) -> None:
-        """Exempt ``size`` bytes from the budget.  They still count towards the work totals."""
+        """Raise the budget by ``size`` bytes, to allow for reads that should not count
+        against it.
+        """
         self._size_max += size
 
     def _excess(self) -> OverBudget:
