@@ -79,9 +79,7 @@ class Keyspace:
             self.revision = int.from_bytes(value)
 
     def store(self) -> None:
-        """Write the leases and the current revision.  The change history starts at that
-        revision.
-        """
+        """Write the leases and the current revision, at which the change history starts."""
         for lease_id, lease in self.leases.items():
             self.records.put(b"l" + lease_id.to_bytes(8), _TRIPLE.pack(*astuple(lease)))
         self.records.put(b"n", _PAIR.pack(self.last_lease, len(self.leases)))

@@ -40,9 +40,7 @@ def parse(text: str) -> tuple[str, int]:
 
 
 def canonical(host: str) -> str:
-    """Normalize a host name or IP address, so that it can be compared with a
-    certificate's names.
-    """
+    """Normalize a host name or IP address, for comparison with a certificate's names."""
     try:
         return str(ip_address(host.strip("[]")))
     except ValueError:
