@@ -44,7 +44,7 @@ ADMIN = Permission("admin")
 
 def needed(request: Command | Query) -> Permission:
     """Return the permission that a command or query needs."""
-    # A Step records its call for idempotency, so it is a write even if its command only reads.
+    # A Step stores its idempotency key, so it needs the write role even if its command only reads.
     if isinstance(request, Step):
         return Permission("write", needed(request.command).ranges)
     if isinstance(request, Once):
@@ -88,7 +88,7 @@ def outside(token: Token, ranges: Iterable[tuple[bytes, bytes]]) -> Forbidden | 
     prefixes = tuple(CLIENT + prefix.encode() for prefix in token.prefixes)
     for name, end in ranges:
         if not end and name.startswith(prefixes):
-            # Fast path for single keys, because a lease or transaction can have thousands.
+            # Fast path for single keys, because a lease or transaction can have thousands of them.
             continue
         if name[:1] == CLIENT and not any(
             name.startswith(prefix) and end <= after(prefix) for prefix in prefixes

@@ -5,16 +5,16 @@ only the secret's SHA-256 is stored.  A slow password hash is unnecessary, becau
 random bits cannot be guessed.
 
 A client certificate's role is stored as a token with the certificate's name and an empty digest.
-Releases without certificate support preserve, list and can remove such a token, but never accept a
-secret for it, because no SHA-256 is empty.  A new field would not work, because those releases
-would drop it.
+Releases without certificate support can preserve, list and remove such a token, but never accept a
+secret for it, because no SHA-256 is empty.  Marking these tokens with an extra field would be
+unsafe, because those releases drop unknown fields when they rewrite AUTH.
 
 Each batch in the Raft log records the revision of AUTH that its commands were authorized against.
-If the tokens have changed since, the batch has no effect.
+If the tokens have changed since that revision, the batch has no effect.
 
 Release 0.1.0 allowed clients to overwrite AUTH, so its value may be undecodable.  Such a value is
-ignored, and the previous tokens stay valid.  If the previous tokens are no longer in the history,
-nobody has access until ``uring recover --admin-token`` adds a token.
+ignored, and the previous tokens stay valid.  If the previous tokens are no longer in the change
+history, nobody has access until ``uring recover --admin-token`` adds a token.
 """
 
 from __future__ import annotations
@@ -47,8 +47,9 @@ TOKENS_MAX = 1024
 PREFIXES_MAX = 16
 NAME_BYTES_MAX = 255
 RETRIES_MAX = 100
-"""The maximum number of waiting calls to retry per tick, which takes about 10 ms.  Retrying a whole
-fleet's calls together would block the node for so long that no election could succeed."""
+"""The maximum number of requests waiting for a leader that are retried on one tick.  Retrying this
+many takes about 10 ms.  Retrying all clients' requests at once could block the node for so long
+that no election succeeds."""
 NO_SECRET = b""
 """Stored instead of a digest when a client certificate identifies the client."""
 TEXT_BYTES_MAX = 256
@@ -56,7 +57,7 @@ TEXT_BYTES_MAX = 256
 INITIAL = "initial"
 """The name given to the token that is passed with --initial-token."""
 RECOVERED = "recovered"
-"""The name given to a token that is added by a local command on a node's machine."""
+"""The name given to an admin token that is added on a node's machine, to regain access."""
 DAMAGED = "the stored tokens are damaged; run `uring recover --admin-token` on a node's machine"
 RecordBefore: TypeAlias = Callable[[bytes, int], bytes | None]
 """Looks up a key's previous record.  See :func:`uring.core.keyspace.history.record_before`."""
@@ -75,7 +76,7 @@ class Token(Struct, frozen=True, array_like=True):
 
     @property
     def is_certificate(self) -> bool:
-        """Whether this token is held by clients with a certificate of this name, not a secret."""
+        """Whether clients prove this identity with a certificate named ``name``, not a secret."""
         return self.digest == NO_SECRET
 
 
@@ -101,7 +102,11 @@ def decode(value: bytes) -> tuple[Token, ...]:
 
 
 def _last_valid(record: bytes | None, before: RecordBefore) -> tuple[Token, ...] | None:
-    """Search the history for the last decodable tokens.  Return None if they were compacted."""
+    """Return the most recent version of the tokens that can be decoded.
+
+    Start at ``record``, and go back through the change history.  Return None if the search reaches
+    a version that has been compacted.
+    """
     while record:
         item = KeyValue(AUTH, record)
         with suppress(Conflict):
@@ -158,9 +163,10 @@ def added(txn: Txn) -> Token:
 
 
 def recover(found: RangeResult, token: Token) -> Txn:
-    """Return the transaction that adds an admin token unconditionally, to regain access.
+    """Return the transaction that adds an admin token, to regain access to a cluster.
 
-    It is safe to retry, and it overwrites a damaged value.
+    Unlike :func:`add`, this checks no limits and overwrites a damaged token list.  The transaction
+    is safe to retry.
     """
     others = []
     with suppress(Conflict):
@@ -169,12 +175,19 @@ def recover(found: RangeResult, token: Token) -> Txn:
 
 
 def add_initial(found: RangeResult, token: Token) -> Txn:
-    """Return the transaction that stores ``token``, unless the cluster has ever had a token."""
+    """Return the transaction that stores ``token`` as the cluster's first token.
+
+    If the cluster has ever had a token, the transaction changes nothing.
+    """
     return Txn((), (QUERY,)) if found.items else _store(found, (token,))
 
 
 def remove(found: RangeResult, name: str, presumed: tuple[Token, ...] = ()) -> Txn:
-    """Return the transaction that removes a token.  The remaining tokens must include an admin."""
+    """Return the transaction that removes the token whose ID is ``name``.
+
+    Raise NotFound if there is no such token, and Conflict if other tokens would remain without an
+    admin token among them.
+    """
     tokens = load(found, presumed)
     rest = tuple(token for token in tokens if token.id != name)
     if len(rest) == len(tokens):
@@ -233,14 +246,15 @@ class Access:
     is_damaged: bool = field(default=False, init=False)
     """Whether the stored tokens cannot be decoded."""
     is_locked: bool = field(default=False, init=False)
-    """Whether the tokens are damaged and no earlier value is available, so nobody has access."""
+    """Whether nobody has access, because the stored tokens are damaged and no earlier version of
+    them is available."""
     _waiting: list[Deferred[None]] = field(factory=list, init=False)
 
     @property
     def is_current(self) -> bool:
         """Whether the node is up to date, and therefore knows the latest tokens.
 
-        The engine sets this on every tick.
+        The engine sets this property on every tick.
         """
         return self._is_current
 
@@ -253,10 +267,10 @@ class Access:
             each.callback(None)
 
     def next_update(self) -> Deferred[None]:
-        """Return a Deferred that fires on a later tick, when a failed call is worth retrying.
+        """Return a Deferred that fires on a later tick, when a failed request is worth retrying.
 
-        This saves calls that wait for a leader from needing their own timers.  At most RETRIES_MAX
-        of the Deferreds fire each time that the engine sets ``is_current``, oldest first.
+        Requests that wait for a leader use this method, so that they do not each need a timer.
+        Each time the engine sets ``is_current``, the oldest RETRIES_MAX Deferreds fire.
         """
         waiting: Deferred[None] = Deferred()
         self._waiting.append(waiting)
@@ -273,7 +287,10 @@ class Access:
         return bool(self._tokens) or self.is_locked
 
     def load(self, state: Readable, before: RecordBefore = lambda name, revision: None) -> None:
-        """Reload the tokens if they have changed.  If they are damaged, use the last valid ones."""
+        """Reload the tokens if they have changed.
+
+        If the stored value is damaged, use the last valid tokens from the change history.
+        """
         revision = auth_revision(state)
         if revision == self.revision:
             return
@@ -293,13 +310,13 @@ class Access:
             call()
 
     def presume(self, token: Token) -> None:
-        """Require ``token`` until the cluster stores its first token."""
+        """Require ``token`` from clients, without storing it, until the cluster stores a token."""
         if not self.revision:
             self.presumed = (token,)
             self._tokens = {token.id: token}
 
     def repair(self) -> Txn:
-        """Return the transaction that overwrites a damaged value with the tokens in effect."""
+        """Return the transaction that replaces a damaged token list with the tokens now in use."""
         put = Put(AUTH, msgspec.msgpack.encode(tuple(self._tokens.values())))
         return Txn((Compare(AUTH, "mod", "=", self.revision),), (put,))
 

@@ -1,4 +1,4 @@
-"""Types and helpers for request callbacks.  Each is called once, with a list of results."""
+"""Types and helpers for the callbacks that receive the results of engine requests."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ _log = Logger(namespace="uring.requests")
 
 
 class Forgotten(Refused, frozen=True):
-    """The result of a retried put that was already applied, but whose old value etcd has compacted.
+    """The result of a retried put that had already been applied, if the key's old value is lost.
 
-    If the reply must include the old value, the client gets OutcomeUnknown.  Otherwise ``result``
-    is used for the reply.
+    The old value is lost once etcd has compacted it.  If the client asked for the old value, it
+    gets OutcomeUnknown.  Otherwise the reply is built from ``result``.
     """
 
     result: OpResult

@@ -54,15 +54,15 @@ class Engine(Protocol):
     """The cluster's access tokens, as this node knows them."""
 
     measures: Measures
-    """The node's metrics, to which the APIs add their own."""
+    """The node's metrics.  The APIs record their metrics here too."""
 
     locks: dict[str, DeferredLock]
-    """In-process locks by name.  They serialise requests that would otherwise conflict
-    and retry."""
+    """In-process locks, by name.  They serialize requests that would otherwise conflict with each
+    other and have to be retried."""
 
     followed_queues: dict[bytes, Any]
-    """The cached wait queues of clients' locks, by folder.  Each is kept up to date by a watch that
-    runs with this engine's permissions."""
+    """A cache of the queues of clients that wait for distributed locks, by key prefix.  Each cached
+    queue is kept up to date by a watch that runs with this engine's permissions."""
 
     @property
     def is_remote(self) -> bool:
@@ -82,12 +82,16 @@ class Engine(Protocol):
         """
 
     def catch_up(self) -> Deferred[None]:
-        """Fire once the node has applied everything committed so far, or fail with Unavailable."""
+        """Wait until this node has applied everything that is committed so far.
+
+        The Deferred fails with Unavailable if the node cannot catch up.
+        """
 
     def require(self, permission: Permission) -> None:
         """Raise Unauthorized or Forbidden unless the client has ``permission``.
 
-        Use this for requests that need more permissions than their commands and queries imply.
+        Commands and queries are authorized automatically.  Call this method only for a request that
+        needs an additional permission.
         """
 
     def submit(
@@ -102,7 +106,7 @@ class Engine(Protocol):
         :param done: Receives each command's result, or else Unavailable, Overloaded, DiskFull or
             OutcomeUnknown.
         :param check: Authorizes the commands again if the tokens change.  It is required for
-            clients' commands, but not for the node's own.
+            clients' commands, but not for the node's own commands.
         :param client: Identifies the sender.  One client's commands are applied in order, even if
             they are so expensive that other clients' commands run in between.  The exception is a
             request that contains only lease renewals, which may be reordered.
@@ -114,16 +118,23 @@ class Engine(Protocol):
         """Run one or more ``queries``.  The reads are linearizable unless ``stale`` is true."""
 
     def stamp(self) -> int | None:
-        """Return the idempotency stamp for a new call, or None if the engine ignores stamps.
+        """Return the idempotency stamp for a new request, or None if the engine ignores stamps.
 
-        May raise Unavailable.
+        See :mod:`uring.core.keyspace.idempotency`.  Raise Unavailable if the node cannot read its
+        state.
         """
 
     def is_finished(self, call: Call) -> bool:
-        """Return whether this node knows that ``call`` has finished.  May raise Unavailable."""
+        """Return whether the request ``call`` has finished, according to this node's local state.
+
+        Raise Unavailable if the node cannot read its state.
+        """
 
     def peek(self, query: Range) -> tuple[KeyValue, ...]:
-        """Read a few keys from the local state, however stale it is.  May raise Unavailable."""
+        """Read a few keys from the local state, however stale it is.
+
+        Raise Unavailable if the node cannot read its state.
+        """
 
     def compute(self, work: Callable[[], T]) -> Deferred[T]:
         """Run ``work`` in a thread, and fire with its result or fail with its exception."""
@@ -144,10 +155,10 @@ class Engine(Protocol):
         """Return the warnings and errors that this node logged in the past ``last`` seconds."""
 
     def held_since(self, lease: int, lock: bytes | None) -> tuple[float, bool]:
-        """Return how long ``lease`` has existed or, if ``lock`` is given, has held that lock.
+        """Return how long ``lease`` has held ``lock`` or, if ``lock`` is None, has existed.
 
-        The result is (seconds, is_exact).  If this node did not observe the start, the time is only
-        a lower bound.  This method is thread-safe.
+        The result is (seconds, is_exact).  If this node did not see that period start, the time is
+        only a lower bound, and is_exact is false.  This method is thread-safe.
         """
 
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
@@ -176,9 +187,12 @@ class Engine(Protocol):
     ) -> Deferred[None]:
         """Add a member as a learner.  It is promoted to a voter automatically once it catches up.
 
-        The Deferred fires on promotion or, with ``as_learner``, as soon as the learner is added.
-        ``call`` identifies retries: if the call has already finished, no change is started.  The
-        same applies to :meth:`remove_member` and :meth:`transfer_leadership`.
+        The Deferred fires on promotion.  If ``as_learner`` is true, it fires as soon as the learner
+        is added.
+
+        ``call`` identifies the client's request across retries.  If that request has already
+        finished, no change is started.  :meth:`remove_member` and :meth:`transfer_leadership` use
+        ``call`` in the same way.
         """
 
     def remove_member(

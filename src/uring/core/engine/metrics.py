@@ -91,7 +91,7 @@ class Measures:
     apply: Histogram = field(factory=lambda: Histogram(SECONDS))
     """The durations of the storage transactions that apply committed entries."""
     reactor_delay: Histogram = field(factory=lambda: Histogram(SECONDS))
-    """How late each tick runs, which shows how long all other work in the reactor is delayed."""
+    """How late each periodic tick runs.  Other work in the reactor is delayed by about as much."""
     recent_delays: Recent = field(factory=Recent)
     commands: int = 0
     entries: int = 0
@@ -99,17 +99,17 @@ class Measures:
     journal_waits: int = 0
     answers: Counter[int] = field(factory=Counter)
     partitions: dict[str, tuple[int, int, int]] = field(factory=dict)
-    """Maps each partition set's name to its numbers of (partitions, workers, unserved partitions).
-
-    Only the leader fills this in.
-    """
+    """Maps each partition set's name to three counts: (partitions, workers, unserved partitions).
+    Only the leader fills this in."""
     partition_details: dict[str, dict[str, float]] = field(factory=dict)
-    """Maps each partition set's name to its other metrics, by metric name.  Only on the leader."""
+    """Maps each partition set's name to its other metrics, by metric name.  Only the leader fills
+    this in."""
     partition_moves: Counter[tuple[str, str]] = field(factory=Counter)
     """The number of partitions that this node has moved as leader, by (set name, reason)."""
     partition_crashes: Counter[str] = field(factory=Counter)
     unserved_vnodes: int = 0
-    """The number of the ring's vnodes whose owner has no live process.  Only on the leader."""
+    """The number of the ring's vnodes whose owner has no live process.  Only the leader
+    sets this."""
     timers: TimerActivities = field(factory=TimerActivities)
     messages: int = 0
     certificates: dict[str, float] = field(factory=dict)

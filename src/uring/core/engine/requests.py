@@ -24,7 +24,7 @@ async def write(engine: Engine, *commands: Command) -> Sequence[Any]:
 
 
 async def read(engine: Engine, *queries: Query, stale: bool = False) -> Sequence[Any]:
-    """Run ``queries`` against one state, and return their results or raise the first error."""
+    """Run ``queries`` at a single revision, and return their results or raise the first error."""
     answers: Deferred[Sequence[Any]] = Deferred()
     engine.query(queries, partial(_answer, answers), stale)
     return await answers
@@ -67,8 +67,9 @@ async def until_served(
 ) -> T:
     """Return the result of ``call``, retrying it for as long as there is no leader, as etcd does.
 
-    A failed attempt may still have taken effect.  If ``needs_leader`` is true, or this node is not
-    a member, raise the error instead of retrying.
+    ``call`` must be safe to retry, because a failed attempt may still have taken effect.  If
+    ``needs_leader`` is true, or this node is not a cluster member, raise the error instead of
+    retrying.
     """
     while True:
         try:

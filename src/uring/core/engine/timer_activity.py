@@ -29,7 +29,8 @@ class _Step(NamedTuple):
     started: float = 0
     delays: float = 0
     longest_delay: float = 0
-    """The longest delay within this step.  Unlike the fields above, it is not cumulative."""
+    """The longest delay between a timer's due time and its start, within this step.  Unlike the
+    fields above, this value is not cumulative."""
     backlog: float = -1
     """The number of due timers that had not started, or -1 if they were not counted."""
 
@@ -48,11 +49,12 @@ class TimerActivity:
     backlog: int | None = None
     """The number of due timers that had not started when they were last counted."""
     _steps: array[float] = field(factory=lambda: array("d"), init=False)
-    """The fields of all steps in one flat array, which uses far less memory than _Step objects."""
+    """The chart's data points.  The fields of each _Step are stored consecutively in one flat
+    array, which uses far less memory than a list of objects."""
 
     @property
     def is_idle(self) -> bool:
-        """Whether no attempt has started or finished since the oldest retained step."""
+        """Whether no timer attempt has started or finished in the period that the chart covers."""
         first = _Step(*self._steps[:_WIDTH]) if self._steps else _Step(0)
         now = self._totals(0)
         return now.started + now.succeeded + now.failed == (
@@ -68,7 +70,9 @@ class TimerActivity:
         self.longest_delay = 0.0
 
     def set_backlog(self, count: int) -> None:
-        """Record the backlog at the end of the last step."""
+        """Record the number of due timers that had not started at the end of the chart's
+        last step.
+        """
         self.backlog = count
         if self._steps:
             self._steps[-1] = count
@@ -109,10 +113,13 @@ def _point(before: _Step, step: _Step) -> dict[str, Any]:
 class TimerActivities:
     sets: dict[bytes, TimerActivity] = field(factory=dict)
     step_began: float | None = None
-    """The Unix time at which the current step started, or None before the first step."""
+    """The Unix time at which the charts' current step started, or None before the first step."""
 
     def add(self, name: bytes) -> TimerActivity | None:
-        """Return a timer set's statistics, creating them if needed.  Return None at the limit."""
+        """Return a timer set's statistics, creating them if needed.
+
+        Return None if the set is new and CHARTED_SETS_MAX sets are already tracked.
+        """
         if name not in self.sets and len(self.sets) < CHARTED_SETS_MAX:
             self.sets[name] = TimerActivity()
         return self.sets.get(name)

@@ -25,8 +25,9 @@ _INT64_END = 1 << 63
 _UINT64_MASK = (1 << 64) - 1
 
 REQUEST_FIELDS_MAX = 65_536
-"""The maximum number of fields in a request, including nested ones.  Decoding this many takes about
-50 ms.  Without the limit, a request of the maximum size could contain over a million."""
+"""The maximum number of fields in a request, including those of nested messages.  Decoding this
+many fields takes about 50 ms.  Without the limit, a request of the maximum size could contain over
+a million fields."""
 _ENDLESS = repeat(None)
 
 M = TypeVar("M", bound="Message")
@@ -88,7 +89,7 @@ class Field:
     is_repeated: bool
 
 
-@lru_cache(maxsize=4096)  # Most numbers recur constantly, such as the cluster ID.
+@lru_cache(maxsize=4096)  # The same numbers, such as the cluster ID, are encoded over and over.
 def encode_number(tag: bytes, number: int) -> bytes:
     number &= _UINT64_MASK
     parts = bytearray(tag)
@@ -175,7 +176,7 @@ def encode(message: Message) -> bytes:
 
 
 def decode_request(shape: type[M], data: bytes, position: int) -> M:
-    """Like :func:`decode`, but raise TooManyFields beyond REQUEST_FIELDS_MAX fields."""
+    """Like :func:`decode`, but raise TooManyFields if there are over REQUEST_FIELDS_MAX fields."""
     try:
         return decode(shape, data, position, repeat(None, REQUEST_FIELDS_MAX))
     except StopIteration:
@@ -234,7 +235,10 @@ def _add_repeated(
     content: Any,
     steps: Iterator[None],
 ) -> None:
-    """Append ``content`` to a repeated field.  Numbers may arrive individually or packed."""
+    """Append ``content`` to the repeated field with this ``tag``.  Ignore unknown fields.
+
+    A repeated field of numbers may arrive one number at a time, or packed into one byte string.
+    """
     field = fields.get(tag)
     packed = fields.get(tag - BYTES)
     if field is not None:
@@ -249,7 +253,10 @@ def _add_repeated(
 
 
 def _read_varint(data: bytes, position: int) -> tuple[int, int]:
-    """Return the varint at ``position`` and the offset after it.  Raise IndexError if truncated."""
+    """Return the varint at ``position``, and the offset after it.
+
+    Raise IndexError if ``data`` ends in the middle of the varint.
+    """
     byte = data[position]
     if byte < 128:
         return byte, position + 1
@@ -293,7 +300,10 @@ def _json_names(shape: type[Message]) -> dict[str, Field]:
 
 
 def _to_fields(shape: type[Message], value: Any) -> Any:
-    """Normalize a JSON object's keys to the field names of ``shape``.  Drop nulls and unknowns."""
+    """Rename a JSON object's keys to the field names of ``shape``.
+
+    Unknown keys and null values are dropped.
+    """
     if not isinstance(value, dict):
         return value
     names = _json_names(shape)
@@ -309,9 +319,11 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
 
 
 def request_from_json(shape: type[M], data: bytes) -> M:
-    """Like :func:`from_json`, but raise TooManyFields beyond REQUEST_FIELDS_MAX fields."""
-    # Estimate the field count without parsing.  Keys and values are base64, which contains neither
-    # character.
+    """Like :func:`from_json`, but raise TooManyFields if there are over
+    REQUEST_FIELDS_MAX fields.
+    """
+    # Estimate the number of fields without parsing, by counting commas and opening braces.  Keys
+    # and values cannot inflate the count, because base64 contains neither character.
     if data.count(b",") + data.count(b"{") > REQUEST_FIELDS_MAX:
         raise TooManyFields
     return from_json(shape, data)

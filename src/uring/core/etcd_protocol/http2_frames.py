@@ -42,7 +42,8 @@ END_HEADERS, PADDED, WITH_PRIORITY = 0x4, 0x8, 0x20
 """HTTP/2 frame flags."""
 
 FRAME_BYTES = 16_384
-"""The maximum frame size that every implementation supports.  We never send or accept more."""
+"""The largest frame size that every HTTP/2 implementation must support.  We never send or accept
+larger frames."""
 HEADER_BYTES_MAX = 32 * 1024
 WINDOW_BYTES = 4 << 20
 """The flow-control window that we grant to a client.  It is larger than the largest message."""

@@ -1,8 +1,9 @@
-"""A cache of history chunks (*pieces*), shared by all lagging subscriptions.
+"""A cache of chunks of the change history (*pieces*), shared by all lagging subscriptions.
 
 After a failover, hundreds of watches resume at about the same revision, and most of them match only
 a few changes.  The cache therefore keeps a piece's key names for longer than its changes.  With the
-names, a watch can skip the pieces that do not match its prefix, and reload only the rest.
+names, a watch can skip the pieces that do not match its prefix, and has to reload only the pieces
+that do.
 """
 
 from __future__ import annotations
@@ -20,11 +21,14 @@ from uring.core.watch.subscription import Notification
 
 NAMES_BYTES = 16 << 20
 CHANGES_BYTES = 2 << 20
-"""The memory limits for all cached key names, and for the changes of recently used pieces."""
+"""The cache's memory limits: NAMES_BYTES for the key names of all pieces, and CHANGES_BYTES for the
+full changes, which only recently used pieces keep."""
 OVERHEAD, NAME_OVERHEAD = 200, 48
-"""The estimated memory overhead in bytes of each piece or change, and of each key name."""
+"""The estimated memory overhead in bytes: OVERHEAD for each piece and each change, and
+NAME_OVERHEAD for each key name."""
 SELECTIONS_MAX = 4
-"""The number of prefixes for which a piece caches its notifications and their encoded forms."""
+"""The maximum number of watched prefixes for which one piece of the history caches the matching
+notifications."""
 
 _FIRST = attrgetter("first")
 _REVISION = attrgetter("revision")
@@ -105,8 +109,8 @@ class PieceCache:
     def skip(self, revision: int, prefix: bytes, now: float) -> tuple[int, Piece | None, int]:
         """Advance from ``revision`` past all cached pieces that have no key with ``prefix``.
 
-        Return the revision reached, the piece that contains it (None if it is not cached), and the
-        number of pieces searched.
+        Return the revision reached, the piece that contains that revision (or None if no cached
+        piece does), and the number of pieces searched.
         """
         pieces = self._pieces
         searched = 0

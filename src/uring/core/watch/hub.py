@@ -1,4 +1,8 @@
-"""Delivers changes to subscriptions: immediately if they are live, or else from the history."""
+"""Delivers key changes to watch subscriptions.
+
+A *live* subscription is up to date, and receives each change as it is applied.  A *lagging*
+subscription catches up by reading the change history in chunks, called *pieces*.
+"""
 
 from __future__ import annotations
 
@@ -34,23 +38,26 @@ from uring.errors import InternalError, Overloaded, Unavailable, UringError
 
 SWEEP_SECONDS = 0.5
 SNAPSHOTS_MAX = 4
-"""The maximum number of snapshots that are sent concurrently.  Further subscriptions wait."""
+"""The maximum number of watches that may be receiving a snapshot at the same time.  Other watches
+that need a snapshot wait."""
 LIVE_EVENTS = 10_000
-"""The number of events, summed over all subscriptions, after which publishing defers
-large batches."""
+"""The number of events that one call of ``publish`` may send, summed over all subscriptions.
+Beyond this limit, only small batches are still sent immediately."""
 SMALL_BATCH = 100
-"""The largest batch that is still sent immediately once LIVE_EVENTS is exceeded.  A subscription
-with a larger batch falls behind, and later reads it from the history."""
+"""The maximum number of events in a batch that is still sent immediately once LIVE_EVENTS is
+exceeded.  A subscription with a larger batch falls behind, and later reads those events from the
+change history."""
 BYTES_PER_EVENT = 512
-"""For LIVE_EVENTS and SMALL_BATCH, this many bytes of values count as one extra event."""
+"""When a batch is compared with LIVE_EVENTS and SMALL_BATCH, every this many bytes of values count
+as one extra event."""
 TURN_BYTES = 512 << 10
-"""The work budget for lagging subscriptions in one reactor iteration, in bytes of history sent.  It
-corresponds to a few milliseconds."""
+"""The number of bytes of change history that may be sent to lagging subscriptions in one reactor
+iteration.  Sending that much takes a few milliseconds."""
 VISIT_BYTES, SEARCH_BYTES = 1000, 100
-"""The costs, charged against TURN_BYTES, of visiting one subscription and of searching
-one piece."""
+"""The fixed costs that count against TURN_BYTES, expressed in bytes: for serving one subscription,
+and for searching one cached chunk of the history."""
 CACHE_SECONDS = 10.0
-"""How long a piece of the history stays cached after its last use."""
+"""How long a chunk of the change history stays cached after its last use."""
 
 
 def _weight_of(batch: Sequence[Notification]) -> int:
@@ -71,8 +78,9 @@ class Hub:
     """Opens a read-only view of the current state.  Returns None while the state is being
     replaced."""
     read: Callable[[Callable[[Any], Any], Callable[[Any], None]], bool]
-    """Runs the first function in a thread with a view of the state, and passes its result to the
-    second function.  While the state is being replaced, it does nothing and returns False."""
+    """Reads the state in a thread.  The first argument is called in the thread with a view of the
+    state, and the second is called with the result.  While a Raft snapshot is replacing the state,
+    ``read`` does nothing and returns False."""
     refusal: Callable[[], UringError | None] = lambda: None
     """Returns an error if the node must not send replicated changes at the moment, or else None."""
     guarded: Callable[[Callable[[], None]], None] = lambda work: work()
@@ -84,11 +92,11 @@ class Hub:
     _all: dict[Subscription, None] = field(factory=dict, init=False)
     _waiting: dict[Subscription, None] = field(factory=dict, init=False)
     _queue: deque[Subscription] = field(factory=deque, init=False)
-    """Lagging subscriptions that are ready for more.  They are served round-robin, one
-    piece each."""
+    """The lagging subscriptions whose clients are ready for more events.  They are served
+    round-robin, with one chunk of the history at a time."""
     _blocked: deque[Subscription] = field(factory=deque, init=False)
-    """Subscriptions waiting for the history read in progress, which may return the piece
-    they need."""
+    """The subscriptions that wait for the current history read to finish.  Only one read runs at a
+    time, and it may return the chunk that they need."""
     _is_reading: bool = field(default=False, init=False)
     _pieces: PieceCache = field(factory=PieceCache, init=False)
     _work_done: float = field(default=0.0, init=False)
@@ -101,7 +109,11 @@ class Hub:
     # -- interface of the API ----------------------------------------------------------------------
 
     def subscribe(self, watch: Watch, sink: Sink) -> Subscription:
-        """Start a watch.  Only ``sink.subscribed`` is called before this method returns."""
+        """Start a watch, and return its subscription.
+
+        ``sink.subscribed`` is called immediately.  No other method of the sink is called until this
+        method has returned.
+        """
         subscription = Subscription(
             watch,
             sink,
@@ -189,9 +201,10 @@ class Hub:
                 self._enqueue(subscription)
 
     def end(self, error: UringError, following: int | None = None, local: bool = False) -> None:
-        """End all subscriptions to keys with ``error``, and those to local events too if ``local``.
+        """End all subscriptions to keys with ``error``.
 
-        ``following`` is the first revision that has not been sent to the live subscriptions.
+        If ``local`` is true, also end the subscriptions to this node's local events.  ``following``
+        is the first revision that has not been sent to the live subscriptions.
         """
         for subscription in list(self._all):
             if subscription.watch.prefix or local:
@@ -228,8 +241,8 @@ class Hub:
         weight = 0
         weighed = None
         for subscription, batch in matches:
-            # Subscriptions with the same prefix are consecutive and share a batch, so weigh it only
-            # once.
+            # Subscriptions with the same prefix are consecutive and share one batch object, so
+            # compute the batch's size only once.
             if batch is not weighed:
                 weight = _weight_of(batch)
                 weighed = batch
@@ -241,7 +254,9 @@ class Hub:
         self, subscription: Subscription, batch: list[Notification], now: float, is_late: bool
     ) -> None:
         if subscription.mode is not Mode.LIVE:
-            return  # Another subscription's sink closed this one during the same publish.
+            # While the events were being published, another subscription's sink closed this
+            # subscription.
+            return
         if subscription.sink.full or is_late:
             self._fall_behind(subscription, batch[0].resume_point)
             if not subscription.sink.full:
@@ -297,7 +312,7 @@ class Hub:
             self._working = self.clock.callLater(0, self.guarded, self._work)
 
     def _work(self) -> None:
-        """Send one piece to each queued subscription, until TURN_BYTES of work is done."""
+        """Send one chunk of history to each queued subscription, until TURN_BYTES is used up."""
         self._working = None
         self._work_done = 0
         self._may_send()
@@ -343,9 +358,9 @@ class Hub:
                 self._catch_up(subscription)
 
     def _catch_up(self, subscription: Subscription) -> None:
-        """Send a lagging subscription its next relevant piece, or start reading it from disk.
+        """Send a lagging subscription its next chunk of history, or start reading it from disk.
 
-        Cached pieces that contain no keys with the subscription's prefix are skipped.
+        Cached chunks that contain no keys with the subscription's prefix are skipped.
         """
         now = self.clock.seconds()
         prefix = subscription.watch.prefix
@@ -377,7 +392,7 @@ class Hub:
             lambda view: Piece.of(read(view, first, PIECE_BYTES)),
             lambda result: self.guarded(lambda: self._was_read(subscription, result)),
         ):
-            # The state is being replaced.  The next sweep will retry.
+            # A Raft snapshot is replacing the state.  The next call of sweep() will retry the read.
             self._is_reading = False
             subscription.is_reading = False
 
@@ -399,8 +414,10 @@ class Hub:
             self._pieces.add(result, self.clock.seconds())
             self._send_piece(subscription, result)
         elif wanted <= floor:
-            # Either the revision was compacted during the read, or it is a floor that a recovery
-            # skipped to.  Such a floor has no changes, so step past it.
+            # The wanted revision was not found.  If it is below the floor (the oldest readable
+            # revision), it was compacted during the read, which _advance() handles.  If it equals
+            # the floor, a recovery skipped ahead to that revision without making a change, so
+            # continue after it.
             subscription.next += wanted == floor
         else:
             is_missing = True
@@ -428,7 +445,11 @@ class Hub:
     def _match_large(
         self, events: Sequence[Event]
     ) -> Iterator[tuple[Subscription, list[Notification]]]:
-        """Start sending large matches in parts.  Yield the subscriptions that get theirs whole."""
+        """Match a large list of events against the live subscriptions.
+
+        If a subscription's matching events are large and it accepts parts, start sending them in
+        parts.  For every other subscription with matches, yield (subscription, notifications).
+        """
         for subscriptions, matching in self._live.select(events):
             if large_batches.is_larger(matching, large_batches.PART_BYTES):
                 accepting = [each for each in subscriptions if each.watch.accepts_parts]
@@ -466,7 +487,7 @@ class Hub:
         self._snapshots_wanted.pop(subscription, None)
         view = self.open_view()
         if view is None or watch.read_snapshot is None:
-            return  # The next sweep will retry.
+            return  # The next call of sweep() will retry.
         self._snapshots += 1
         revision = self.history.next - 1
         subscription.mode = Mode.SNAPSHOT

@@ -36,7 +36,7 @@ def size_of(events: Iterable[Event]) -> int:
 
 
 def is_larger(events: Sequence[Event], size: int) -> bool:
-    """Return whether ``size_of(events)`` exceeds ``size``, examining only as many as necessary."""
+    """Return whether ``size_of(events)`` exceeds ``size``, without examining every event."""
     return size_of(events[: size // EVENT_BYTES + 1]) > size
 
 

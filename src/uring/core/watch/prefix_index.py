@@ -35,8 +35,8 @@ class PrefixIndex:
     _counts: Counter[int] = field(factory=Counter, init=False)
     """The number of prefixes of each length."""
     _heads: Counter[bytes] = field(factory=Counter, init=False)
-    """The prefixes truncated to ``_head_length``, which rule out most events with a
-    single lookup."""
+    """The first ``_head_length`` bytes of every prefix.  One lookup in this counter rules out most
+    events that match no subscription."""
     _head_length: int = field(default=0, init=False)
     """The length of the shortest prefix that was added since the index was last empty."""
 
@@ -74,8 +74,8 @@ class PrefixIndex:
     def select(self, events: Sequence[Event]) -> Iterator[tuple[list[Subscription], list[Event]]]:
         """Yield (subscriptions, matching events) for each prefix that has matches.
 
-        This is several times faster than :meth:`match`, but it yields raw events, so overlapping
-        prefixes cannot share notifications.
+        This is several times faster than :meth:`match`.  The drawback is that it yields plain
+        events, so subscriptions with overlapping prefixes cannot share Notification objects.
         """
         found: dict[bytes, list[Event]] = {}
         for length in self._lengths:

@@ -19,12 +19,16 @@ TAIL_BYTES = 1 << 20
 RECORD_OVERHEAD = 200
 """The estimated memory overhead of a history record, in bytes."""
 PIECE_BYTES = 128 << 10
-"""The amount of history that a lagging subscription gets at a time.  Sending it takes
-about 2 ms."""
+"""The number of bytes of change history that a lagging subscription is sent at a time.  Sending
+that much takes about 2 ms."""
 
 
 def notifications(events: Sequence[Event]) -> Iterator[Notification]:
-    """Wrap ``events`` in notifications, grouping each revision's changes to system keys."""
+    """Wrap ``events`` in notifications.
+
+    Each event gets its own notification, except that one revision's changes to system keys are
+    grouped together.
+    """
     for revision, group in groupby(events, attrgetter("revision")):
         system = []
         for event in group:
@@ -62,9 +66,10 @@ class History:
             self._size -= _memory_of(self._tail.popleft())
 
     def recent(self, revision: int) -> list[Change]:
-        """Return about PIECE_BYTES of changes from ``revision`` on, or [] if it is not in memory.
+        """Return about PIECE_BYTES of changes, starting at ``revision``.
 
-        Records are returned whole, so the result may start with earlier revisions.
+        Return an empty list if that revision is not cached.  History records are returned whole, so
+        the result may start with earlier revisions.
         """
         if not self._tail or revision < self._tail[0].first:
             return []

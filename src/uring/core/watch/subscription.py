@@ -21,22 +21,28 @@ FAILED = (
 
 
 class Notification(Struct, eq=False):
-    """Events that are delivered together: one event, or a revision's changes to system keys."""
+    """A group of events that is delivered as a unit.
+
+    Most notifications hold a single event.  All changes to system keys at one revision share a
+    notification.
+    """
 
     revision: int
     events: Sequence[Any]
-    """Change and FailedTxn objects or, for a node's local event, a single dictionary."""
+    """The Change and FailedTxn objects.  For an event that is local to this node, the only item is
+    a dictionary."""
     is_kept: bool = True
-    """Whether the events are stored in the history, so that a client can resume after them."""
+    """Whether the events are stored in the change history, so that a client can resume
+    after them."""
     texts: Sequence[bytes] = ()
     """A cache of the events as JSON, so that the API encodes them only once for all clients."""
     encoded: dict[object, Any] = {}
-    """A cache of the messages that APIs have encoded for batches starting with this notification.
-    It is shared, because subscriptions with the same prefix receive the same Notification objects.
-    """
+    """A cache of the messages that the APIs have encoded for batches that start with this
+    notification.  Subscriptions with the same prefix receive the same Notification objects, so they
+    share the cache."""
     has_more: bool = False
-    """Whether this is the last notification in its batch, and the revision continues in the next
-    batch.  When a revision is split in this way, its batches contain no other revisions."""
+    """If True, this notification ends its batch, and more events of the same revision follow in the
+    next batch.  When a revision is split in this way, its batches contain no other revisions."""
 
     @property
     def resume_point(self) -> int:
@@ -46,8 +52,8 @@ class Notification(Struct, eq=False):
 
 def resume_point(event: Event) -> int:
     """Return the revision from which a client must resume if it missed ``event``."""
-    # A failed transaction carries the revision of the preceding change, which the client already
-    # has.
+    # A failed transaction has no revision of its own.  It carries the revision of the preceding
+    # change, which the client already has, so resume at the next revision.
     return event.revision + (type(event) is not Change)
 
 
@@ -58,15 +64,16 @@ class Watch:
     start: int | None = None
     """The first revision to deliver, or None to deliver only future changes."""
     read_snapshot: Callable[[Any], Pieces] | None = None
-    """Reads a snapshot of the watched keys from a view of the state, in a thread.  It is needed if
-    ``begins_with_snapshot`` is set, or if ``start`` has been compacted."""
+    """A function that reads a snapshot of the watched keys from a view of the state.  It runs in a
+    thread.  A snapshot is sent if ``begins_with_snapshot`` is set, or if ``start`` has been
+    compacted."""
     begins_with_snapshot: bool = False
     progress: float = 0.0
-    """The idle time in seconds after which the client is sent the current revision, or 0
-    for never."""
+    """The number of idle seconds after which the client is sent a progress notification with the
+    current revision.  0 disables these notifications."""
     accepts_parts: bool = False
-    """Whether the sink accepts a revision split over several batches
-    (``Notification.has_more``)."""
+    """Whether the sink allows one revision to be split over several batches.  See
+    ``Notification.has_more``."""
 
 
 class Sink(Protocol):
@@ -78,14 +85,17 @@ class Sink(Protocol):
 
     @property
     def full(self) -> bool:
-        """Whether the client's buffer is full.  Call :meth:`Subscription.resume` when it drains."""
+        """Whether the client's send buffer is full.
+
+        Once the buffer has drained, the sink must call :meth:`Subscription.resume`.
+        """
 
     def subscribed(self, revision: int) -> None:
         """Called when the watch starts.  ``revision`` is the current revision."""
         return
 
     def on_events(self, batch: Sequence[Notification]) -> bool | None:
-        """Deliver a batch of events, in order.  Return False if none was sent to the client."""
+        """Deliver a batch of events, in order.  Return False if all of them were filtered out."""
 
     def compacted(self, revision: int, oldest: int) -> None:
         """Called if the start revision was compacted.  A snapshot at ``revision`` will follow."""
@@ -100,7 +110,11 @@ class Sink(Protocol):
         return
 
     def ended(self, error: UringError, resume: int | None) -> None:
-        """Called when the watch ends.  The client misses nothing if it restarts at ``resume``."""
+        """Called when the watch ends with ``error``.
+
+        If the client starts a new watch at revision ``resume``, it misses no events.  ``resume`` is
+        None if the watch cannot be resumed.
+        """
 
 
 class Mode(Enum):
@@ -126,7 +140,8 @@ class Backlog:
     """The parts of a large batch that have not been sent to a subscription yet."""
 
     parts: Iterator[Sequence[Notification]]
-    """The remaining parts.  Each is built lazily, when the first subscription needs it."""
+    """The remaining parts.  Subscriptions with the same prefix share them, and each part is built
+    only when it is first needed."""
     following: int
     """The revision at which the subscription continues after the batch."""
 
@@ -144,7 +159,8 @@ class Subscription:
     behind."""
     mode: Mode = Mode.BEHIND
     is_fresh: bool = True
-    """Whether nothing has been sent yet.  Only then may a snapshot replace compacted events."""
+    """Whether nothing has been sent to the client yet.  If the next events have been compacted,
+    only such a subscription may be sent a snapshot instead."""
     is_reading: bool = False
     """Whether a thread is currently reading history or a snapshot for this subscription."""
     is_queued: bool = False

@@ -8,9 +8,10 @@ from uring.errors import Overloaded, Unavailable, UringError
 WAIT_SECONDS = 10.0
 """How long a watch waits for this node to reach the requested start revision."""
 STALL_SECONDS = 60.0
-"""How long a lagging client may go without reading anything."""
+"""How long a lagging client may go without reading anything before its watch is ended."""
 SNAPSHOT_SECONDS = 600.0
-"""The time limit for sending a snapshot, during which the database must retain old values."""
+"""The time limit for sending a snapshot to a watch.  It is needed because the database has to
+retain old values until the snapshot is complete."""
 
 
 def expired_timeout(
