@@ -70,9 +70,7 @@ class TimerActivity:
         self.longest_delay = 0.0
 
     def set_backlog(self, count: int) -> None:
-        """Record the number of due timers that had not started at the end of the chart's
-        last step.
-        """
+        """Record how many due timers had not started at the end of the chart's last step."""
         self.backlog = count
         if self._steps:
             self._steps[-1] = count

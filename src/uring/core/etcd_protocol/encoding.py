@@ -319,9 +319,7 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
 
 
 def request_from_json(shape: type[M], data: bytes) -> M:
-    """Like :func:`from_json`, but raise TooManyFields if there are over
-    REQUEST_FIELDS_MAX fields.
-    """
+    """Like :func:`from_json`, but raise TooManyFields if REQUEST_FIELDS_MAX is exceeded."""
     # Estimate the number of fields without parsing, by counting commas and opening braces.  Keys
     # and values cannot inflate the count, because base64 contains neither character.
     if data.count(b",") + data.count(b"{") > REQUEST_FIELDS_MAX:

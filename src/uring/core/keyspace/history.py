@@ -218,17 +218,14 @@ def _refusal(oldest: int, revision: int, newest: int) -> Refused | None:
 
 
 def size_before(state: Readable, revision: int) -> int:
-    """Return the total size of all history records that were written before
-    ``revision``'s record.
-    """
+    """Return the total size of the history records before the record for ``revision``."""
     for _, record in state.iterate(_RECORD, _key(revision)):
         return int.from_bytes(record[:_U64_BYTES])
     return present(state)[1]
 
 
 def _first_after(state: Readable, revisions: range, size: int) -> int:
-    """Return the first revision in ``revisions`` for which :func:`size_before` is at least
-    ``size``.
+    """Return the first of ``revisions`` that has at least ``size`` bytes of history before it.
 
     Return the end of the range if there is no such revision.
     """

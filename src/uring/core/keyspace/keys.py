@@ -238,9 +238,7 @@ def _read_page(
     left: int,
     keep: Keep,
 ) -> RangeResult:
-    """Build a range result from ``keys``, stopping at ``query.limit`` keys or after
-    ``left`` bytes.
-    """
+    """Build a range result from at most ``query.limit`` keys and about ``left`` bytes."""
     found: list[KeyValue] = []
     limit = query.limit
     needs_all = bool(query.sort or any(query.create) or any(query.mod))

@@ -44,9 +44,7 @@ class Transaction(Readable, Protocol):
         """Store several values; None deletes a key."""
 
     def append(self, key: bytes, value: bytes | LargeEncoding) -> None:
-        """Store ``value`` under a new key.  No command may read that key, so it suits history
-        records.
-        """
+        """Store ``value`` under a new key that no command reads, such as a history record's key."""
 
     def delete(self, key: bytes) -> None:
         """Remove ``key`` if it exists."""

@@ -121,9 +121,7 @@ class Metered:
             yield key
 
     def exempt(self, size: int) -> None:
-        """Raise the budget by ``size`` bytes, to allow for reads that should not count
-        against it.
-        """
+        """Raise the budget by ``size`` bytes, for reads that should not count against it."""
         self._size_max += size
 
     def _excess(self) -> OverBudget:

@@ -24,7 +24,8 @@ Steps: TypeAlias = tuple[tuple[int, int], ...]
 """A sequence of reassignments, each as (vnode, new owner's slot)."""
 
 _Place: TypeAlias = tuple[int, int]
-"""A search state: the slot that has an extra vnode, and the chain's net number of added moves."""
+"""A state of the search: (slot of the node that has an extra vnode, net number of moves that the
+chain has added to the rebalance)."""
 
 
 @frozen
@@ -33,12 +34,12 @@ class PathFinder:
     owner_before: Callable[[int], int]
     """Returns the slot that owned a vnode before the rebalance."""
     may_own: Callable[[int, int], bool]
-    """Given a slot and a change in its number of vnodes, returns whether its load limits allow
-    that."""
+    """``may_own(slot, change)`` returns whether a node stays within its load limits if its number
+    of vnodes changes by ``change``."""
     slots: Sequence[int]
 
     def find(self, vnode: int) -> Steps | None:
-        """Return a chain of moves that starts with ``vnode``, or None if there is no such chain."""
+        """Return a chain of moves that removes the clash at ``vnode``, or None if there is none."""
         owners = self.state.owners
         first = owners[vnode]
         root = (first, 0)

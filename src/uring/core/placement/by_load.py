@@ -15,15 +15,18 @@ from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 GOAL = 1.05
-"""The target fullness when partitions are moved off an overloaded worker."""
+"""Partitions are moved off an overloaded worker until its fullness drops to this value.  A fullness
+of 1.0 is a perfect balance."""
 FILLED = 0.95
-"""A new worker stops receiving partitions when it reaches this fraction of the mean level."""
+"""A new worker stops receiving partitions when its load per weight reaches this fraction of the
+mean."""
 EXCHANGE_ABOVE = 1.12
-"""The fullness above which a worker exchanges partitions with another, if no single move helps."""
-# The minimum drop in fullness that justifies an exchange.
+"""If a worker is fuller than this and no single move helps, it swaps partitions with another
+worker."""
+# An exchange of partitions must lower the worker's fullness by at least this much.
 EXCHANGE_GAIN = 0.03
 EXCHANGES_TRIED = 8
-"""The number of partitions, and of other workers, to consider for an exchange."""
+"""The maximum number of partitions, and of other workers, to try when offloading a worker."""
 
 
 def best_level(loads: Collection[float], weights: Collection[int]) -> float:
@@ -47,10 +50,10 @@ class Distribution:
     ) -> None:
         """Start from the assignment in ``owners``, which maps partitions to workers.
 
-        :param loads: The positive load of every partition, including those without an owner.
+        :param loads: The positive load of every partition, including partitions without an owner.
         :param pinned: Partitions that must not move.
-        :param accepts: Optional limits by worker: the heaviest partition load that the worker may
-            take over from another worker.
+        :param accepts: Maps a worker to the load of the heaviest partition that it may take over
+            from another worker.  Workers that are not listed have no such limit.
         """
         self.owners = owners
         self._loads = loads
@@ -73,7 +76,7 @@ class Distribution:
             each.sort()
 
     def imbalance(self) -> float:
-        """Return the fullness of the fullest worker."""
+        """Return the highest load per weight of any worker, relative to the ideal of 1.0."""
         return max(self._levels) / self._best
 
     def place(self, parts: Iterable[int]) -> None:
@@ -106,12 +109,17 @@ class Distribution:
                 givers.remove(giver)
 
     def relieve(self, above: float, moves_max: int) -> None:
-        """Offload workers with a fullness over ``above``, in at most ``moves_max`` moves."""
+        """Move partitions off the workers whose fullness exceeds ``above``.
+
+        Fullness is a worker's load per weight, relative to the ideal of 1.0.  At most ``moves_max``
+        partitions move.
+        """
         levels = self._levels
         goal = GOAL * self._best
         givers = {each: None for each in self._workers if levels[each] > above * self._best}
         self._origins.clear()
-        # Allow extra iterations, because a partition that moves again counts as only one move.
+        # Loop more than ``moves_max`` times, because a partition that is moved repeatedly counts as
+        # only one move.
         for _ in range(4 * moves_max):
             left = moves_max - len(self._origins)
             if not givers or left <= 0:
@@ -124,7 +132,10 @@ class Distribution:
                 givers[taker] = None
 
     def _relieve_once(self, giver: int, moves_max: int) -> int | None:
-        """Offload ``giver`` by one move or exchange.  Return the taker, or None on failure."""
+        """Lower the load of ``giver`` by moving one partition, or by exchanging partitions.
+
+        Return the worker that received the partition, or None if nothing helps.
+        """
         levels = self._levels
         others = sorted(self._workers, key=lambda each: self._room(each, self._best), reverse=True)
         takers = [each for each in others if levels[each] < levels[giver]]
@@ -153,15 +164,19 @@ class Distribution:
         return taker
 
     def _room(self, worker: int, level: float) -> float:
-        """Return the load a worker can add before reaching ``level`` (negative if above it)."""
+        """Return how much load ``worker`` can add before its load per weight reaches ``level``.
+
+        The result is negative if the worker is already above that level.
+        """
         return (level - self._levels[worker]) * self._weights[worker]
 
     def _choose(self, giver: int, taker: int, down_to: float, up_to: float) -> int | None:
         """Return the best partition to move from ``giver`` to ``taker``, or None if no move helps.
 
-        The ideal load to move is the smallest that lowers the giver to the level ``down_to``,
-        raises the taker to the level ``up_to``, or makes their levels equal.  The candidates are
-        the giver's two partitions just below and just above that load.
+        A worker's level is its load per weight.  The ideal load to move is the smallest of three
+        amounts: the load that lowers the giver to the level ``down_to``, the load that raises the
+        taker to the level ``up_to``, and the load that makes their levels equal.  The candidates
+        are the giver's two partitions just below and just above the ideal load.
         """
         levels = self._levels
         weights = self._weights
@@ -174,7 +189,7 @@ class Distribution:
         place = min(end, bisect_left(movable, (wanted,)))
 
         def gain(load: float) -> float:
-            """Return how far moving ``load`` lowers the higher of the two levels.
+            """Return how much the higher of the two workers' levels drops if ``load`` is moved.
 
             The result is multiplied by the giver's weight, so that it is comparable to a load.
             """
@@ -184,7 +199,8 @@ class Distribution:
 
         def worth(candidate: tuple[float, int]) -> float:
             load = candidate[0]
-            # Discount a move that overfills the taker, which may then need offloading itself.
+            # A move that overfills the taker counts for only half, because the taker may then have
+            # to give away partitions itself.
             return gain(load) if load <= room else gain(load) / 2
 
         best = max(movable[max(0, place - 1) : min(end, place + 1)], key=worth, default=None)
@@ -196,8 +212,9 @@ class Distribution:
     def _exchange(self, part: int, taker: int, returned_max: int) -> tuple[float, list[int]]:
         """Evaluate giving ``part`` to ``taker`` in exchange for up to ``returned_max`` partitions.
 
-        Return the higher of the two workers' resulting levels (but at least the goal level), and
-        the partitions that the taker would give back.  This does not change the assignment.
+        Return (level, partitions that the taker would give back).  The level is the higher of the
+        two workers' resulting loads per weight, but never less than the level that GOAL aims for.
+        This method does not change the assignment.
         """
         giver = self.owners[part]
         weights = self._weights

@@ -1,10 +1,12 @@
 """Computes a ring's initial placement, avoiding replica clashes whenever that is possible.
 
-The ring is divided into consecutive segments called *rounds*, as many as the largest node has
-vnodes.  Each node is listed once for every vnode it should own, largest node first, and this list
-is dealt across the rounds like a deck of cards.  As a result, no node appears twice in a round, and
-a node's vnodes in consecutive rounds are separated by at least the length of the shortest round.
-That length is at least ``replicas`` whenever a clash-free placement with these loads exists.
+The ring is divided into consecutive segments called *rounds*.  The number of rounds equals the
+largest node's number of vnodes.  Each node is listed once for every vnode it should own, largest
+node first, and this list is dealt across the rounds like a deck of cards.
+
+As a result, no node appears twice in a round, and a node's vnodes in consecutive rounds are
+separated by at least the length of the shortest round.  That length is at least ``replicas``
+whenever a clash-free placement with these loads exists.
 
 Dealing alone makes all rounds alike, so all of a node's vnodes have the same neighbours.  Those
 neighbours could never take over any of the node's vnodes without a clash.  To prevent this, the
@@ -30,11 +32,14 @@ from uring.core.placement.shares import (
 )
 
 _ORDERS = 31
-"""The number of precomputed permutations from which each round's order is chosen."""
+"""The number of random permutations that are precomputed.  Each round (a segment of the ring) is
+shuffled with one of them."""
 _ROTATIONS = 24
-"""The number of rotations of a shuffled round to try, to find one that causes no clash."""
+"""How many random rotations of a shuffled ring segment are tried, in search of a rotation that does
+not clash with the adjacent segments."""
 _EXCHANGE_SIZE_MAX = 1 << 16
-"""The largest ring, in vnodes, that is shuffled by swapping individual vnodes."""
+"""The maximum size, in vnodes, of a ring that :func:`_exchange` shuffles.  Larger rings skip that
+step."""
 
 
 def deal(cards: Owners, rounds: int) -> Owners:
@@ -60,7 +65,8 @@ def initial_owners(
     largest_first = sorted(wanted.items(), key=lambda load: -load[1])
     state.owners[:] = deal(repeated(largest_first), rounds)
     if size // rounds < 2 * replicas or rounds < 3:
-        # The rounds are too short or too few to be shuffled as a whole.
+        # The rounds (ring segments) are too short or too few for _vary() to shuffle them, so swap
+        # individual vnodes instead.
         _exchange(state)
     else:
         _vary(state.owners, replicas, rounds)
@@ -70,7 +76,11 @@ def initial_owners(
 def _deal_zones(
     state: PlacementState, nodes: Sequence[NodeShare], wanted: Mapping[int, int]
 ) -> Owners:
-    """Deal each zone as if it were a single node, interleaving the nodes within the zone."""
+    """Return a placement that keeps vnodes of the same zone apart.
+
+    Each zone is dealt around the ring as if it were a single node.  The zone's nodes then take
+    turns in the zone's positions.
+    """
     zones: dict[str, dict[int, int]] = {}
     for node in nodes:
         zones.setdefault(zone_name(node), {})[node.slot] = wanted[node.slot]
@@ -80,7 +90,10 @@ def _deal_zones(
 
 
 def _vary(owners: Owners, replicas: int, rounds: int) -> None:
-    """Shuffle every round except the first and last, avoiding clashes at the rounds' boundaries."""
+    """Shuffle the owners within each round (ring segment), except the first and last rounds.
+
+    Each shuffled round is rotated, if possible, so that it does not clash with its neighbours.
+    """
     base, longer = divmod(len(owners), rounds)
     random = Sequence64(len(owners))
     orders = {
@@ -103,8 +116,9 @@ def _vary(owners: Owners, replicas: int, rounds: int) -> None:
                 break
         else:
             if not before.isdisjoint(owners[start : start + tail]):
-                # No rotation fits, and the unshuffled round clashes too.  The local search will
-                # remove the clashes.
+                # Every rotation that was tried clashes with a neighbouring round, and so does the
+                # unshuffled order.  Use the shuffled order, and leave the clashes to the local
+                # search.
                 owners[start:end] = array("H", order)
 
 

@@ -29,12 +29,13 @@ from uring.core.placement.shares import NOBODY, Moves, Owners, owned
 _PARTNERS_MAX = 600
 """The maximum number of other vnodes to consider for an exchange with a clashing vnode."""
 _FULL_CHECK_SIZE_MAX = 1 << 16
-"""The largest ring, in vnodes, that is fully scanned for clashes, rather than only near moves."""
+"""The maximum size, in vnodes, of a ring that is scanned completely for clashes.  In a larger ring,
+only the area around moved vnodes is checked."""
 _PATHS_SIZE_MAX = 1 << 13
-"""The largest ring, in vnodes, that is searched for augmenting paths."""
+"""The search for augmenting paths is skipped in rings with more vnodes than this."""
 _PATHS_NODES_MAX = 24
-"""The largest ring, in nodes, that is searched for augmenting paths.  Larger ones rarely
-need any."""
+"""The search for augmenting paths is skipped in rings with more nodes than this, because such rings
+rarely need it."""
 _TABU_STEPS = 8
 """The minimum number of steps before an exchanged vnode may be exchanged again."""
 
@@ -46,7 +47,8 @@ class Budget:
     idle_steps: int = 1000
     """The search stops after this many consecutive steps without an improvement."""
     exchanges: int = 400_000
-    """The maximum number of exchanges to evaluate.  The default takes about a second."""
+    """The maximum number of candidate exchanges to evaluate.  Evaluating the default number takes
+    about a second."""
     uses_paths: bool = True
 
 
@@ -89,7 +91,8 @@ class _Search:
     _loads: Counter[int] = field(factory=Counter, init=False)
     _random: Sequence64 = field(factory=lambda: Sequence64(1), init=False)
     _tabu: dict[int, int] = field(factory=dict, init=False)
-    """Maps each recently exchanged vnode to the last step at which it is still tabu."""
+    """Maps each recently exchanged vnode to the last step at which it is tabu, meaning that it must
+    not be exchanged again."""
     _evaluated: int = field(default=0, init=False)
     _sorted_moves: list[int] | None = field(default=None, init=False)
 
@@ -144,7 +147,10 @@ class _Search:
         self._restore_best()
 
     def _is_best(self) -> bool:
-        """Return whether the cost is the lowest so far, and if so, keep this placement."""
+        """Return whether the total cost is the lowest so far.
+
+        If so, the current placement becomes the one that :meth:`_restore_best` returns to.
+        """
         if self._total >= self._best:
             return False
         self._best = self._total
@@ -157,7 +163,11 @@ class _Search:
         self._since_best.clear()
 
     def _best_exchange(self, step: int) -> Steps:
-        """Pick a random clashing vnode that is not tabu, and return its best exchange, if any."""
+        """Pick a random clashing vnode, and return the best exchange found for it.
+
+        Recently exchanged (tabu) vnodes are skipped.  Return an empty tuple if no exchange is
+        possible.
+        """
         clashing = list(self.costs)
         start = self._random.below(len(clashing))
         rotated = clashing[start:] + clashing[:start]
@@ -175,7 +185,8 @@ class _Search:
                 best = exchange
                 best_gain = gain
                 if gain >= self.costs[vnode]:
-                    break  # This removes the vnode's whole cost, so stop looking.
+                    # This exchange gains as much as the vnode's clashes cost, so stop looking.
+                    break
         return best
 
     # -- possible exchanges ----------------------------------------------------------------------
@@ -184,7 +195,7 @@ class _Search:
         return NOBODY if self.before is None else self.before[vnode]
 
     def _may_own(self, slot: int, more: int) -> bool:
-        """Return whether ``slot`` stays within its limits if its load changes by ``more``."""
+        """Return whether a node stays within its limits if its vnode count changes by ``more``."""
         low, high = self.limits.get(slot, (0, -1))
         return low <= self._loads[slot] + more <= high
 
@@ -206,7 +217,8 @@ class _Search:
             giver = NOBODY if before is None else before[other]
             unmoved = (owner == origin) + (taker == giver)
             if (taker == origin) + (owner == giver) == unmoved:
-                # Swap the owners.  Equally many of the two vnodes stay with their original owners.
+                # Swap the two vnodes' owners.  The condition ensures that the swap does not change
+                # the total number of moves.
                 yield (vnode, taker), (other, owner)
             elif moves and taker == giver and self._may_own(origin, 1) and self._may_own(taker, -1):
                 # Cancel this vnode's move, and move the other vnode instead.
@@ -221,7 +233,10 @@ class _Search:
                 yield (vnode, taker), (other, giver)
 
     def _partners(self, vnode: int) -> Iterable[int]:
-        """Return exchange candidates: all vnodes of a small ring, or a sample of a large one."""
+        """Return the vnodes to try exchanging with ``vnode``.
+
+        In a small ring these are all vnodes, and in a large ring they are a sample.
+        """
         size = self.state.size
         if size > _PARTNERS_MAX:
             return self._some_partners(vnode)

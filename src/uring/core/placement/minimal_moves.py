@@ -37,9 +37,11 @@ from uring.core.placement.shares import (
 from uring.core.placement.too_few_nodes import rebalance_few_nodes
 
 _VNODES_TRIED = 64
-"""The number of consecutive vnodes to try at each position where a vnode should be given away."""
+"""When looking for a vnode to give away near a position in the ring, try at most this many
+consecutive vnodes."""
 _TAKERS_TRIED = 8
-"""The number of takers to try for each vnode."""
+"""The maximum number of receiving nodes to try for each vnode, in search of a move
+without a clash."""
 
 
 def rearrange(
@@ -55,8 +57,8 @@ def rearrange(
     removed.  Adding a ring's first nodes, or removing its last nodes, returns no moves.
 
     :mod:`uring.raft_node.format1.placement` calls this function with its own ``search``, and needs
-    exactly the results of release 0.1.0.  Before changing the results, copy the current algorithm
-    to that module.
+    exactly the results of release 0.1.0.  So before you make a change that affects the results,
+    copy the current algorithm to that module.
     """
     size = len(owners)
     if not nodes:
@@ -87,7 +89,7 @@ def rearrange(
 
 
 def _give_last_vnodes(change: Rebalance) -> None:
-    """Take each giver's last vnodes, and hand them to the takers in consecutive blocks."""
+    """Move the surplus from the end of each node's vnodes, in consecutive blocks."""
     give = change.removed | change.give
     given: list[int] = []
     for slot, start, end in reversed(runs(change.state.owners)):
@@ -145,9 +147,10 @@ def _give_surplus(change: Rebalance) -> None:
 
 
 def _give_without_clash(change: Rebalance, vnode: int, takers: deque[int]) -> bool:
-    """Move ``vnode`` to the first taker that causes no clash, and return whether one was found.
+    """Move ``vnode`` to the first node in ``takers`` that can own it without a replica clash.
 
-    Only the first few takers are tried.  The chosen entry is removed from ``takers``.
+    Return whether there was such a node.  Only the first _TAKERS_TRIED entries are tried, and the
+    chosen entry is removed from ``takers``.
     """
     for place in range(min(len(takers), _TAKERS_TRIED)):
         slot = takers[place]

@@ -18,14 +18,15 @@ from attrs import define, field
 from uring.core.placement.shares import NOBODY, Moves, NodeShare, Owners, zone_name
 
 CLASH = 1 << 16
-"""The cost of a clash.  It is high enough to outweigh mild clashes, which cost 1 each."""
+"""The cost of two replicas on the same node.  It is high enough to outweigh mild clashes (two
+replicas in the same zone), which cost 1 each."""
 
 
 def chromatic(size: int, replicas: int) -> int:
-    """Return the minimum number of equally loaded nodes that a clash-free ring needs.
+    """Return the minimum number of equally loaded nodes that a ring needs to avoid replica clashes.
 
-    Without a clash, a node can own at most every ``replicas``-th vnode.  In graph terms, the result
-    is the chromatic number of a power of a cycle.
+    To avoid a clash, a node can own at most one in every ``replicas`` consecutive vnodes.  In graph
+    terms, the result is the chromatic number of a power of a cycle.
     """
     return -(-size // (size // replicas))
 
@@ -37,7 +38,8 @@ class PlacementState:
     owners: Owners
     replicas: int
     zones: Mapping[int, int]
-    """Maps each slot to its zone number.  Empty if zones cannot cause a mild clash."""
+    """Maps each node's slot to its zone number.  It is empty if zones do not matter, because every
+    node is alone in its zone or there is only one replica."""
     zones_apart: int = 1
     """The number of consecutive vnodes whose owners should all be in different zones."""
     size: int = field(init=False)
@@ -73,7 +75,7 @@ class PlacementState:
         return clashes * CLASH + mild
 
     def clashing(self) -> list[int]:
-        """Return all vnodes that have a clash or a mild clash, in ascending order."""
+        """Return all vnodes that are too close to a vnode with the same owner or zone, in order."""
         zones = array("H", [self.zones.get(slot, NOBODY) for slot in self.owners])
         found: set[int] = set()
         for values, apart in ((self.owners, self.replicas), (zones, self.zones_apart)):
@@ -122,7 +124,7 @@ def _equal(values: Owners, step: int) -> Iterator[int]:
 
 
 def windows_spoiled(owners: Owners, replicas: int) -> int:
-    """Return how many vnodes have two replicas on one node."""
+    """Return the number of vnodes that have two of their replicas on the same node."""
     if not owners or owners[0] == NOBODY:
         return 0
     return len(

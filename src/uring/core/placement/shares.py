@@ -86,9 +86,9 @@ def targets(size: int, nodes: Sequence[NodeShare], loads: Mapping[int, int]) -> 
     """Return each slot's target number of vnodes, chosen so that as few vnodes as possible move.
 
     ``loads`` maps each slot to its current number of vnodes.  Each load is first clamped to the
-    node's bounds.  If the total then exceeds the ring's size, some nodes are rounded down; if it
-    falls short, some are rounded up.  These adjustments only balance vnodes that have to move
-    anyway, so no other valid targets need fewer moves.  Ties favour the nodes that were added
+    node's bounds.  If the total then exceeds the ring's size, some nodes are rounded down.  If the
+    total falls short, some nodes are rounded up.  This rounding affects only vnodes that have to
+    move anyway, so no other valid targets need fewer moves.  Ties favour the nodes that were added
     first.
     """
     limits = bounds(size, nodes)

@@ -23,16 +23,24 @@ from uring.core.placement.replica_conflicts import Rebalance, chromatic
 from uring.core.placement.shares import Owners
 
 Members: TypeAlias = dict[tuple[int, int], list[int]]
-"""Maps (class, original owner's slot) to the vnodes that have not moved yet, in ascending order."""
+"""Maps (class number, slot of the original owner) to the vnodes that have not moved yet, in
+ascending order."""
 
 
 def classes(size: int, count: int) -> Owners:
-    """Divide the ring into ``count`` classes of about equal size, and return each vnode's class."""
+    """Divide the vnodes into ``count`` classes of about equal size, and return each vnode's class.
+
+    The vnodes of a class are spread around the ring, so that one node can own them all without a
+    replica clash.
+    """
     return deal(array("H", [card * count // size for card in range(size)]), -(-size // count))
 
 
 def rebalance_few_nodes(change: Rebalance) -> None:
-    """Choose the vnodes to move, keeping each node's home class together as far as possible."""
+    """Choose the vnodes to move in a ring that has, or had, too few nodes to avoid clashes.
+
+    As far as possible, each node keeps the vnodes of its home class (see the module docstring).
+    """
     state = change.state
     count = chromatic(state.size, state.replicas)
     members: Members = defaultdict(list)
@@ -57,9 +65,10 @@ def rebalance_few_nodes(change: Rebalance) -> None:
 
 
 def _home_classes(slots: Sequence[int], members: Members, count: int) -> dict[int, int]:
-    """Map each slot to a distinct home class, preferring the class in which it owns most vnodes.
+    """Give each node a different *home class*: the class of vnodes that the node should keep.
 
-    The assignment is greedy: the largest holdings are matched first.
+    Return a mapping from slot to class number.  Each node prefers the class in which it already
+    owns the most vnodes.  The matching is greedy, starting with the largest such count.
     """
     order = {slot: place for place, slot in enumerate(slots)}
     ranked = sorted(
@@ -78,7 +87,11 @@ def _home_classes(slots: Sequence[int], members: Members, count: int) -> dict[in
 def _choose(
     members: Members, giver: int, preferences: Iterable[Sequence[int]], count: int
 ) -> list[int]:
-    """Take ``count`` of the giver's vnodes, trying the classes in order of preference."""
+    """Remove ``count`` of the giver's vnodes from ``members``, and return them.
+
+    ``preferences`` lists groups of class numbers.  A later group is used only if the earlier groups
+    do not have enough of the giver's vnodes.
+    """
     chosen: list[int] = []
     for numbers in preferences:
         lists = [members.get((number, giver), []) for number in numbers]

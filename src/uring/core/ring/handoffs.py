@@ -14,17 +14,19 @@ from uring.core.ring.plans import NewNode, RingChange
 from uring.errors import Conflict, NotFound
 
 MOVED_MAX = 1000
-"""The number of ``moved/VNODE`` keys above which they are merged into the ``owner`` chunks."""
+"""Each handoff writes a ``moved/VNODE`` key.  Once there are more of these keys than this, they are
+merged into the ``owner/CHUNK`` keys."""
 ABANDON = "abandon "
-"""The label prefix for transactions that abandon a dead node's handoffs.  The node's name
-follows."""
+"""The start of the label for a transaction that abandons a dead node's handoffs.  The rest of the
+label is the node's name."""
 
 
 def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn:
     """Return the transaction that registers a worker process for a node.
 
-    If the ring lacks the node, the node is added if ``add`` is true or if it was removed by a
-    takeover.  The caller must ensure that no other process is registered for the node.
+    A node that is not in the ring is added in two cases: if ``add`` is true, or if the node was
+    removed automatically because its previous process died.  The caller must ensure that no other
+    process is registered for the node.
     """
     plans.check_exists(ring)
     present = ring.nodes.get(plans.check_name(node.name))
@@ -32,8 +34,9 @@ def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn
     if present is not None and present.is_worker:
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), (put,))
     if present is None and not add and node.name not in ring.definition.taken_over:
-        # Rewrite the definition to invalidate concurrent plans.  A plan that adds this node must be
-        # recomputed, because the node has gained a process and must be added as a worker.
+        # Store the unchanged definition, so that its revision changes and concurrent plans fail.  A
+        # plan that adds this node must be recomputed, because the node has gained a process and
+        # must be added as a worker.
         puts = (ring.put_definition(ring.definition), put)
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), puts)
     change = RingChange(add=(node,)) if present is None else RingChange(workers=(node.name,))
@@ -81,15 +84,15 @@ def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
     owners = ring.owners[:]
     for vnode in given:
         owners[vnode] = ring.targets[vnode]
-    # Rewrite the definition to invalidate concurrent plans.  Such a plan might remove a node
-    # without knowing that the node receives vnodes here.
+    # Store the unchanged definition, so that its revision changes and concurrent plans fail.
+    # Otherwise a plan might remove a node without knowing that the node receives vnodes here.
     txn = plans.store_owners(ring, owners, (ring.put_definition(ring.definition),))
     txn = Txn((*txn.compares, ring.is_worker(name)), txn.then, label=ABANDON + name)
     return txn, len(given)
 
 
 def check_vnode(ring: Ring, vnode: int) -> None:
-    """Raise an error if the ring has no such vnode."""
+    """Raise NotFound if the ring has no such vnode, or PreconditionFailed if it has no size."""
     plans.check_exists(ring)
     if not 0 <= vnode < ring.definition.size:
         last = ring.definition.size - 1

@@ -35,12 +35,13 @@ from uring.core.placement.shares import Owners, unowned
 
 SIZE_MAX = 1 << 20
 STORED_SIZE_MAX = 1 << 24
-"""The largest stored ring, in vnodes.  A ring converted from format 1 can exceed SIZE_MAX."""
+"""The maximum number of vnodes in a stored ring.  It is higher than SIZE_MAX, the limit for new
+rings, because a ring that was converted from storage format 1 can be larger."""
 NODES_MAX = 1024
 CHUNK_VNODES = 1 << 16
 CHUNKS_MAX = 32
-"""The maximum number of chunks.  An oversized converted ring uses larger chunks instead of more
-chunks, so that one transaction can store them all."""
+"""The maximum number of keys (chunks) over which a ring's array of owners is split.  The limit lets
+one transaction store all chunks.  A ring above SIZE_MAX uses larger chunks to stay within it."""
 FORMAT = 1
 
 
@@ -51,7 +52,8 @@ class Node(Struct, frozen=True, array_like=True):
     weight: int = 1
     zone: str = ""
     is_worker: bool = False
-    """Whether the node hands off its vnodes.  This stays true while its process is down."""
+    """If True, the node keeps a reassigned vnode until it has handed off the vnode's data.  The
+    flag stays set while the node's process is down."""
 
 
 class Definition(Struct, frozen=True, array_like=True):
@@ -66,9 +68,11 @@ class Definition(Struct, frozen=True, array_like=True):
     leaving: tuple[Node, ...] = ()
     """Workers that have been removed, but may still have vnodes to hand off."""
     hold: bool = True
-    """Whether a dead worker keeps its vnodes until it returns, because it has their data."""
+    """If True, a dead worker keeps its vnodes until it returns, because it has their data.
+    Otherwise, the remaining nodes take them over."""
     taken_over: tuple[str, ...] = ()
-    """The names of nodes that were recently removed by a takeover, rather than by an operator."""
+    """The names of the nodes that were recently removed automatically because their process died,
+    rather than by an operator."""
 
 
 class RingWorker(Struct, frozen=True, array_like=True):
@@ -101,7 +105,8 @@ class Ring:
     worker_revisions: dict[str, int] = field(factory=dict)
     moved: dict[int, int] = field(factory=dict)
     folded: Owners = field(factory=lambda: unowned(0))
-    """The owners from the ``owner`` chunks, before ``moved`` is applied.  Empty without workers."""
+    """Each vnode's owner as stored in the ``owner/CHUNK`` keys, without the overrides in ``moved``.
+    It is empty if the ring has no workers."""
 
     @cached_property
     def owners(self) -> Owners:
@@ -150,7 +155,11 @@ class Ring:
         return Compare(self.key("definition"), "mod", "=", self.revision)
 
     def is_worker(self, name: str) -> Compare:
-        """Return a comparison that holds if the node's process is unchanged, or is still absent."""
+        """Return a comparison that holds if node ``name`` still has the same worker process.
+
+        If the node had no process when the ring was read, the comparison holds if it still has
+        none.
+        """
         revision = self.worker_revisions.get(name, 0)
         return Compare(self.key("worker", name), "create", "=", revision)
 
@@ -169,13 +178,16 @@ class Ring:
         return Put(self.key("worker", name), _ENCODE(worker), worker.lease)
 
     def put_owners(self, kind: str, owners: Owners, before: Owners) -> tuple[Put, ...]:
-        """Return the operations that store the changed chunks of ``owners``."""
+        """Return the operations that store the chunks of ``owners`` that differ from ``before``.
+
+        ``kind`` selects the keys to write, and is "target" or "owner".
+        """
         found = []
         length = chunk_vnodes(len(owners))
         for chunk, first in enumerate(range(0, len(owners), length)):
             part = owners[first : first + length]
-            # Always store a small ring's only chunk, so that the event can include the whole
-            # assignment.
+            # If the ring fits in one chunk, store that chunk even if it is unchanged.  Ring events
+            # are derived from the changed keys, and need the chunk to list the whole assignment.
             if len(owners) <= length or part != before[first : first + length]:
                 found.append(Put(self.key(kind, f"{chunk:02x}"), encode_owners(part)))
         return tuple(found)
@@ -241,7 +253,10 @@ def encode_owners(owners: Owners) -> bytes:
 
 
 def decode_owners(value: bytes) -> Owners:
-    """Decode a chunk of owners, capping its size because imported values are unchecked."""
+    """Decode a chunk of owners.
+
+    The decompressed size is limited, because a value that a client imported has not been validated.
+    """
     owners = array("H")
     bytes_max = STORED_SIZE_MAX // CHUNKS_MAX * owners.itemsize
     owners.frombytes(zlib.decompressobj().decompress(value, bytes_max))

@@ -133,9 +133,10 @@ def commit(found: Plan, label: str = "") -> Txn:
 
 
 def store_owners(ring: Ring, owners: Owners, others: tuple[Put, ...] = (), label: str = "") -> Txn:
-    """Return a transaction that writes ``owners`` to the chunks, and deletes the ``moved`` keys.
+    """Return a transaction that stores every vnode's owner in the ``owner/CHUNK`` keys.
 
-    The transaction fails if any vnode has changed owner since the ring was read.
+    The transaction also deletes the per-vnode overrides (the ``moved/VNODE`` keys), and runs the
+    operations in ``others``.  It fails if any vnode has changed owner since the ring was read.
     """
     moved = ring.key("moved", "")
     return Txn(
@@ -202,12 +203,13 @@ def _nodes_after(ring: Ring, change: RingChange) -> tuple[Node, ...]:
     returning = {node.name: node for node in ring.definition.leaving}
     free = (slot for slot in count() if slot not in ring.names)
     for new in change.add:
-        # A returning worker may still own vnodes, so it keeps its slot and stays a worker.
+        # A removed worker that is added again may still own vnodes, so it keeps its slot and
+        # remains a worker.
         if new.name in returning:
             node = replace(returning[new.name], weight=new.weight, zone=new.zone)
         else:
-            # The node is also a worker if its process is already running, for example after the
-            # node was removed.
+            # A node that already has a registered process is added as a worker.  This happens, for
+            # example, if the process kept running after the node was removed.
             is_worker = new.is_worker or new.name in ring.workers
             node = Node(new.name, next(free), new.weight, new.zone, is_worker)
         kept.append(node)
@@ -215,7 +217,11 @@ def _nodes_after(ring: Ring, change: RingChange) -> tuple[Node, ...]:
 
 
 def _leaving_after(ring: Ring, nodes: tuple[Node, ...]) -> tuple[Node, ...]:
-    """Return the removed workers that own vnodes, or could receive one before the plan commits."""
+    """Return the removed workers that the ring must remember, because they may own vnodes.
+
+    That includes a worker that is only the target of a vnode, because the handoff could finish
+    before the plan is committed.
+    """
     staying = {node.slot for node in nodes}
     candidates = [
         node

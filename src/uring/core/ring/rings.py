@@ -20,14 +20,15 @@ from uring.errors import Conflict, NotFound, Overloaded, UringError
 
 T = TypeVar("T")
 LARGE_BYTES, LARGE_VNODES = 1 << 14, 1 << 14
-"""Rings of this many bytes or vnodes take several milliseconds to process, so a thread is used."""
+"""A ring with at least this many bytes or vnodes is processed in a thread, because processing it
+takes several milliseconds."""
 DEFAULT = "mring"
 """The name of the ring that is served at /mring."""
 
 
 @frozen
 class Rings:
-    """Operations on the cluster's rings, with the permissions of the client behind ``engine``."""
+    """Reads and changes the cluster's rings, with the permissions that ``engine`` has."""
 
     engine: Engine
 
@@ -41,10 +42,11 @@ class Rings:
         return await compute(self.engine, lambda: work(ring), ring.definition.size >= LARGE_VNODES)
 
     async def change(self, work: Callable[[Ring], Txn | None], name: str = DEFAULT) -> None:
-        """Read the ring, and commit the transaction that ``work`` returns, unless it returns None.
+        """Read the ring, pass it to ``work``, and commit the transaction that ``work`` returns.
 
-        If the ring changes before the commit, read it again and retry.  A lock serialises this
-        node's changes to each ring, because concurrent changes would only conflict with each other.
+        If ``work`` returns None, commit nothing.  If the ring changes before the commit, read it
+        again and retry.  A lock serializes this node's changes to each ring, because concurrent
+        changes would only conflict with each other.
         """
         async with self.engine.locks.setdefault(f"ring/{name}", DeferredLock()):
             for _ in range(ATTEMPTS):
@@ -63,7 +65,8 @@ class Rings:
     ) -> int:
         """Create the ring if it does not exist, and return its actual size.
 
-        If the ring already exists with the requested size, update only ``hold``, if it is given.
+        If the ring already exists with the requested size and ``hold`` is not None, update that
+        setting.  Nothing else about an existing ring is changed.
         """
         found = size
 
@@ -109,7 +112,10 @@ class Rings:
         await self.change(work)
 
     async def abandon(self, name: str, ring: str = DEFAULT) -> int:
-        """Complete a dead node's pending handoffs without its data, and return their number."""
+        """Complete a dead node's pending handoffs without transferring any data.
+
+        Return the number of vnodes that changed owner.
+        """
         count = 0
 
         def work(found: Ring) -> Txn | None:
@@ -137,7 +143,8 @@ class Rings:
 
         await self.change(work, name)
         for each in sorted(ended):  # Sorted, so that the order is deterministic.
-            # The worker may have rejoined, or may have no vnodes left.
+            # Ignore the errors for a worker that has rejoined (Conflict), or that has already left
+            # the ring because it had no vnodes (NotFound).
             with suppress(Conflict, NotFound):
                 await self.abandon(each, name)
 
@@ -148,9 +155,12 @@ class Rings:
     ) -> Lease:
         """Register a worker process for a node, and return the lease that the process must renew.
 
-        If the ring lacks the node, the node is added if ``add`` is true or if it was removed by a
-        takeover.  A registered process with the same ``instance`` is known to have exited, so its
-        lease is revoked.
+        A node that is not in the ring is added in two cases: if ``add`` is true, or if the node was
+        removed automatically because its previous process died.
+
+        If the node still has a registered process with the same ``instance``, the caller is that
+        process's replacement, so the old lease is revoked.  Raise Conflict if a different process
+        is registered.
         """
         (lease,) = await write(self.engine, Grant(ttl_ms))
         assert isinstance(lease, Lease)
@@ -178,7 +188,8 @@ class Rings:
         await self.change(lambda ring: handoffs.finish(ring, vnode, lease, joined))
         ring = await self.read()
         if len(ring.moved) > handoffs.MOVED_MAX:
-            # Merge the ``moved`` keys into the chunks.  If this fails, the next handoff retries.
+            # Too many per-vnode ``moved`` keys have accumulated, so merge them into the ``owner``
+            # chunks.  Errors can be ignored, because the next handoff tries again.
             with suppress(UringError):
                 await self.change(lambda ring: plans.store_owners(ring, ring.owners))
         return ring

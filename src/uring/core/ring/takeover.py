@@ -16,7 +16,8 @@ from uring.core.ring.model import Ring, load
 from uring.core.ring.rings import DEFAULT, Rings
 
 CHECK_SECONDS = 1.0
-"""The interval between checks.  It is long enough for a process to restart without a takeover."""
+"""The interval between checks for dead workers.  A takeover requires two consecutive checks, so
+this interval gives a process time to restart without losing its vnodes."""
 
 
 @define(eq=False)
@@ -46,8 +47,8 @@ class TakeOver:
                     ended = frozenset() if ring.definition.hold else ring.ended
                     if found := ended & self._ended:
                         await rings.take_over(found, self._name)
-            # Catch everything: keys that were imported, or written by a newer release, may fail to
-            # decode.
+            # Catch every exception, because the ring's keys may fail to decode in any way if a
+            # client imported them or a newer release wrote them.
             except Exception as error:
                 self._log.info("will retry taking over vnodes: {error}", error=error)
         self._ended = ended

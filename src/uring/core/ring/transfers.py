@@ -1,9 +1,11 @@
 """The first release's handoff protocol: a worker begins a transfer, then finishes or cancels it.
 
-Current workers use only :mod:`uring.core.ring.handoffs`.  Beginning a transfer creates a key that
-is attached to the owner's lease.  The handoff can be finished only while that key exists, so a
-worker that has cancelled the transfer can safely serve the vnode again.  These keys are stored
-outside the ring's prefix, because nodes of the second release would fail to parse them there.
+Current workers do not use this protocol; they use only :mod:`uring.core.ring.handoffs`.
+
+Beginning a transfer creates a key that is attached to the owner's lease.  The handoff can be
+finished only while that key exists, so a worker that has cancelled the transfer can safely serve
+the vnode again.  Transfer keys are stored outside the ring's key prefix, because nodes of the
+second release fail to load a ring that has unknown keys.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ LIMIT_MAX = 1024
 
 
 class Limits(Struct, frozen=True, array_like=True):
-    """The maximum numbers of concurrent transfers."""
+    """The maximum number of concurrent transfers, for each node and for the whole ring."""
 
     per_node: int = 4
     in_all: int = 64
@@ -117,7 +119,8 @@ async def finish(rings: Rings, vnode: int, lease: int, began: int) -> None:
 
     await rings.change(work)
     if len((await rings.read()).moved) > handoffs.MOVED_MAX:
-        # Merge the ``moved`` keys into the chunks.  If this fails, the next handoff retries.
+        # Too many per-vnode ``moved`` keys have accumulated, so merge them into the ``owner``
+        # chunks.  Errors can be ignored, because the next handoff tries again.
         with suppress(UringError):
             await rings.change(lambda ring: plans.store_owners(ring, ring.owners))
 
@@ -142,7 +145,7 @@ async def _under_way(rings: Rings, vnode: int, lease: int, began: int) -> Transf
 
 
 def _owner(ring: Ring, vnode: int, lease: int) -> str:
-    """Return the name of the vnode's owner.  Raise Conflict unless it holds ``lease``."""
+    """Return the name of the vnode's owner.  Raise Conflict if ``lease`` is not its lease."""
     handoffs.check_vnode(ring, vnode)
     owner = ring.names.get(ring.owners[vnode], "")
     if owner not in ring.workers or ring.workers[owner].lease != lease:
