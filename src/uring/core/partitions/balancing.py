@@ -23,17 +23,20 @@ from uring.core.placement.shares import NodeShare, interleaved
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 FAILED_SECONDS = 600
-"""How long a partition still counts toward the share of a worker on which its work failed."""
+"""How long a partition that failed on a worker still counts toward that worker's share."""
 ROUND_PERCENT = 9
 """The maximum percentage of the partitions that one round of load balancing may move."""
 UNEVEN, VERY_UNEVEN = 1.15, 1.3
-"""Fullness thresholds.  Above UNEVEN, partitions move off a worker.  Above VERY_UNEVEN, the load
-pattern is considered to have changed, which starts a settling period."""
-SETTLING_SECONDS, SETTLING_UNEVEN = 30.0, 1.07
-"""The length of the settling period after a load change, and the threshold that replaces UNEVEN.
+"""Thresholds for a worker's load divided by its fair share.
 
-Balancing more strictly at first leaves a margin below UNEVEN.  The margin absorbs normal
-fluctuation afterwards, so that partitions stop moving.
+Above UNEVEN, partitions move off the worker.  Above VERY_UNEVEN, the load pattern is considered to
+have changed, so a settling period starts (see below).
+"""
+SETTLING_SECONDS, SETTLING_UNEVEN = 30.0, 1.07
+"""For SETTLING_SECONDS after the loads change, SETTLING_UNEVEN is used instead of UNEVEN.
+
+This stricter threshold leaves a margin below UNEVEN.  The margin absorbs normal fluctuation
+afterwards, so that partitions stop moving.
 """
 
 
@@ -64,17 +67,18 @@ class Targets:
     names: dict[int, str] = field(factory=dict, init=False)
     """The result: the target worker's name for each partition that should have an owner."""
     untried: set[int] = field(factory=set, init=False)
-    """The suspect partitions that stay unassigned until their trial starts."""
+    """The partitions that are suspected of crashing workers and must wait for a trial run."""
     newcomers: set[str] = field(factory=set, init=False)
-    """The names of the receivers that had no partitions before this assignment."""
+    """The names of the eligible workers that had no partitions before this assignment."""
     is_very_uneven: bool = field(default=False, init=False)
     _weights: list[int] = field(init=False)
     _owners: dict[int, int] = field(factory=dict, init=False)
-    """For each partition, the slot of the worker whose share it currently counts toward."""
+    """Maps each partition to the slot of the worker whose share it counts toward."""
     _given_up: dict[int, int | None] = field(factory=dict, init=False)
-    """The partitions that count toward a worker on which their work failed.
+    """The partitions that a worker gave up after repeated failures.
 
-    Each maps to the slot of its actual owner, or to None if it has no new owner yet.
+    They still count toward that worker's share.  Each partition maps to the slot of its actual
+    owner, or to None if it has no new owner yet.
     """
 
     def __attrs_post_init__(self) -> None:
@@ -82,10 +86,10 @@ class Targets:
         self._weights = [min(workers[each].weight, WEIGHT_MAX) for each in self._receivers.values()]
 
     def compute(self, left_out: Set[int], loads: Loads | None, is_round: bool) -> None:
-        """Compute the targets and start the trials that are due.  Requires at least one receiver.
+        """Compute each partition's target worker, and start the crash trials that are due.
 
-        A partition gets no target if it is in ``left_out``, is reserved for a restarting worker, or
-        is waiting for its trial.
+        At least one worker must be eligible.  A partition gets no target if it is in ``left_out``,
+        is reserved for a restarting worker, or is waiting for its trial.
         """
         names = list(self._receivers)
         suspects = self._suspects
@@ -99,8 +103,9 @@ class Targets:
             result = self._by_count(places, tried)
         else:
             result = self._by_load(places, tried, loads, is_round)
-        # A partition that a worker gave up was counted toward that worker above.  Otherwise the
-        # worker would look underloaded and receive other partitions.  Now choose the actual owner.
+        # If a worker gave up a partition after repeated failures, the balancing above still counted
+        # the partition as that worker's.  Otherwise the worker would look underloaded and receive
+        # more partitions.  Now choose the actual owners of such partitions.
         kept = {n: it for n, it in self._given_up.items() if result[n] == self._owners[n]}
         _give_to_others(result, kept, self._weights)
         self._start_trials(result, {result[part] for part in tried})
@@ -133,8 +138,8 @@ class Targets:
 
     def _by_count(self, places: Sequence[int], tried: Set[int]) -> dict[int, int]:
         nobody = len(self._weights)
-        # Sort partitions on trial first.  An overloaded worker gives away its last partitions, and
-        # moving a partition would invalidate its trial.
+        # Put the partitions that are in a crash trial first, so that they stay where they are: an
+        # overloaded worker gives away its last partitions, and a move would invalidate the trial.
         if tried:
             places = sorted(places, key=lambda part: part not in tried)
         targets = array("H", (self._owners.get(part, nobody) for part in places))
@@ -144,8 +149,8 @@ class Targets:
         crashes = {n: it.crashes for n, it in self._suspects.parts.items() if it.crashes > 1}
         orphans = [part for part in places if part not in self._owners] if crashes else []
         if not crashes.keys().isdisjoint(orphans):
-            # Spread the suspects over different workers.  If they stayed together, the next crash
-            # would not narrow down which of them is the cause.
+            # Spread the partitions that are suspected of causing crashes over different workers.
+            # If they stayed together, the next crash would not narrow down which one is the cause.
             takers = interleaved(Counter(result[part] for part in orphans))
             orphans.sort(key=lambda part: -crashes.get(part, 0))
             result.update(zip(orphans, takers, strict=True))
@@ -179,9 +184,9 @@ class Targets:
         return result
 
     def _accepts(self) -> dict[int, float]:
-        """Return, by slot, the maximum load of a partition that may move to that worker.
+        """Return the load of the heaviest partition that each worker may receive.
 
-        Workers without a limit are omitted.
+        The result is keyed by the worker's slot.  Workers without a limit are omitted.
         """
         accepts = {}
         counted = Counter(self._owners.values())
@@ -190,20 +195,24 @@ class Targets:
             if 2 * given_up[slot] > counted[slot]:
                 accepts[slot] = 0.0  # this worker only looks idle because most of its work fails
             elif self._found.workers[worker].balance != "load":
-                # This worker reports no loads, so a heavy partition would look average once it is
-                # there.
+                # This worker reports no loads, so a heavy partition would be mistaken for an
+                # average one after moving there.  Allow only partitions up to 1.5 times the mean
+                # load.
                 accepts[slot] = 1.5 + IDLE_SHARE
         return accepts
 
     def _start_trials(self, result: dict[int, int], busy: Set[int]) -> None:
-        """Start the trials that are due, and remove the other waiting suspects from ``result``."""
+        """Start the crash trials that are due.
+
+        Suspect partitions that must keep waiting are removed from ``result``, so they get no owner.
+        """
         suspects = self._suspects
         waiting = {n: result.pop(n) for n in sorted(suspects.with_state("waiting")) if n in result}
         if not waiting:
             return
-        # A suspect's first trial runs on the worker that balancing chose for it, so that no other
-        # partitions have to move if the suspect is innocent.  After a further crash, separating the
-        # suspects matters more, so they are dealt out round-robin.
+        # A suspect partition's first trial runs on the worker that balancing chose for it, so that
+        # nothing else has to move if the trial succeeds.  After a further crash, it is more
+        # important to separate the suspects, so they are distributed round-robin.
         counts = Counter(result.values())
         slots = sorted(range(len(self._weights)), key=lambda slot: (slot in busy, counts[slot]))
         likely = (part for part in waiting if suspects.parts[part].crashes > 2 + suspects.tolerance)

@@ -36,30 +36,36 @@ from msgspec.structs import replace
 from uring.core.partitions.model import elapsed
 
 WATCHED_SECONDS = 120.0
-"""How long a watched partition must run on one worker before it stops being a suspect."""
+"""How long a partition must run on one worker after a crash until it is no longer a suspect."""
 WAIT_SECONDS = 8.0
-"""The maximum time that the suspects of one crash wait for their trials to start."""
+"""The maximum time that suspect partitions stay unassigned while they wait for a trial."""
 CALM_SECONDS = (4.0, 8.0)
-"""The crash-free periods required before a lone suspect's second and third trials."""
+"""How long no worker may have crashed before a partition's second and third solo trials start."""
 SLOW_SECONDS, SLOW_CRASHES = 6.0, 8
-"""If a suspect's owners survive for more than SLOW_SECONDS, their crashes may be a coincidence, so
-the suspect has to wait for a trial only after SLOW_CRASHES crashes."""
+"""If a partition's owners survive for more than SLOW_SECONDS, the crashes may be a coincidence.
+
+Such a partition therefore has to wait for a trial only after SLOW_CRASHES crashes.
+"""
 TOLERANCE_MAX = 3
 QUICK_SECONDS = 1.0
 """A crash within this time of receiving a partition is unlikely to be a coincidence."""
 DOUBT_CRASHES, DOUBT_ALONE = 12, 5
-"""The thresholds for a suspect in doubt: the number of crashes before it must wait for a trial, and
-the number of failed solo trials before it is set aside."""
-FAILED_TRIALS, SURVIVOR_SECONDS = 7, 30.0
-"""The fallback rule for when workers crash so often that there is never a calm.
+"""Higher thresholds that apply while workers are known to crash for other reasons too.
 
-A suspect is set aside after FAILED_TRIALS failed solo trials, if another worker has been up for
-SURVIVOR_SECONDS.  If the suspect's owners crash within QUICK_SECONDS, that much uptime suffices.
+A partition then has to wait for a trial only after DOUBT_CRASHES crashes, and is set aside only
+after DOUBT_ALONE failed solo trials.
+"""
+FAILED_TRIALS, SURVIVOR_SECONDS = 7, 30.0
+"""The fallback rule for when workers crash so often that there is never a crash-free period.
+
+A partition is set aside after FAILED_TRIALS failed solo trials, provided that another worker has
+been up for SURVIVOR_SECONDS.  If the partition's owners crash within QUICK_SECONDS, the other
+worker needs only QUICK_SECONDS of uptime.
 """
 ASIDE_SECONDS, ASIDE_SECONDS_MAX = 30.0, 900.0
 """The initial and maximum backoff before a set-aside partition is retried; it doubles each time."""
 RETRY_SECONDS = 15.0
-"""How much longer than a normal trial the retry of a set-aside partition must survive."""
+"""The extra time that a worker must survive in a trial if the partition had been set aside."""
 
 
 class Suspect(Struct, frozen=True, omit_defaults=True):
@@ -74,11 +80,11 @@ class Suspect(Struct, frozen=True, omit_defaults=True):
     For a waiting partition, it is 0 until a worker is available for the trial.
     """
     delay: float = 0.0
-    """How many seconds its recent owners survived after receiving the partition."""
+    """How many seconds the partition's recent owners survived after receiving it."""
     alone: int = 0
     """The number of consecutive crashes in which this was the only partition on trial.
 
-    A crash that is not part of any solo trial resets it.
+    The count is reset by any crash that happens outside a solo trial.
     """
     failed_trials: int = 0
     """The number of failed solo trials.  Unlike ``alone``, unrelated crashes do not reset it."""
@@ -96,7 +102,7 @@ class Suspect(Struct, frozen=True, omit_defaults=True):
 
     @property
     def is_single(self) -> bool:
-        """Whether the partition must be tried without other suspects on the same worker."""
+        """Whether the partition's trial must run on a worker that has no other suspect on trial."""
         return bool(self.alone or self.asides)
 
 
@@ -109,11 +115,11 @@ class Suspects:
     crashed_at: float = 0.0
     """The wall-clock time of the most recent crash of an owner."""
     tolerance: int = 0
-    """The number of recent false alarms and unexplained crashes, up to TOLERANCE_MAX."""
+    """The number of recent crashes that the suspects did not cause, up to TOLERANCE_MAX."""
     false_alarm_at: float = 0.0
-    """The wall-clock time of the last false alarm or unexplained crash."""
+    """The wall-clock time when a crash last turned out not to be caused by the suspects."""
     waits: list[float] = field(factory=list, init=False)
-    """Delays, in seconds, after which a timeout expires and the keeper must check again."""
+    """The delays, in seconds, after which the partition keeper must check the timeouts again."""
     new_aside: list[int] = field(factory=list, init=False)
     """The partitions that :meth:`blame` has set aside."""
 
@@ -138,11 +144,13 @@ class Suspects:
         if any(each.crashes > most and not each.asides for each in self.parts.values()):
             self.tolerate()
         tried = [part for part in ages if self.is_on_trial(part)]
-        # If a trial was running, it explains the crash, so the worker's healthy partitions are not
-        # blamed.  Repeat suspects still are, or trials would mask those that are not yet waiting.
+        # If the worker was running a suspect partition on trial, that partition explains the crash,
+        # so the worker's healthy partitions are not blamed.  Partitions with several earlier
+        # crashes are blamed anyway.  Otherwise a poison partition could hide behind the trials of
+        # others.
         blamed = [part for part in crashes if crashes[part] > 1] if tried else list(ages)
-        # No solo trial explains this crash, so earlier solo crashes may also have had another
-        # cause.
+        # Unless exactly one partition was on trial, something else may be killing workers.  That
+        # could also explain the solo trials that failed earlier, so reset their counts.
         if len(tried) != 1:
             self.parts |= {n: replace(it, alone=0) for n, it in self.parts.items() if it.alone}
         for part in blamed:
@@ -156,14 +164,15 @@ class Suspects:
         self.new_aside += (part for part in tried if self.parts[part].state == "aside")
 
     def tolerate(self) -> None:
-        """Raise the tolerance, because a worker crashed for a reason other than the suspects."""
+        """Record a crash that the suspects did not cause, so that they are blamed less readily."""
         self.tolerance = min(self.tolerance + 1, TOLERANCE_MAX)
         self.false_alarm_at = self.now
 
     def _blamed(
         self, before: Suspect, age: float, is_alone: bool, is_excused: bool, survived: float
     ) -> Suspect:
-        # A suspect is cleared after trial_seconds, so a greater age means that the clock jumped.
+        # A partition stops being a suspect after running for trial_seconds.  A greater age
+        # therefore means that the clock jumped, so cap the age.
         if before.crashes > 1:
             age = min(age, before.trial_seconds)
         delay = round(min(max(age, before.delay / 2), WATCHED_SECONDS), 1)
@@ -186,9 +195,9 @@ class Suspects:
     # -- time ------------------------------------------------------------------------------------
 
     def advance(self, ages: Mapping[int, float]) -> None:
-        """Apply timeouts: clear suspects that have run long enough, and retry set-aside ones.
+        """Apply timeouts: clear suspects that have run long enough, and retry set-aside partitions.
 
-        ``ages`` maps each running suspect to the seconds since its owner received it.
+        ``ages`` maps each running suspect partition to the seconds since its owner received it.
         """
         if elapsed(self.false_alarm_at, self.now) >= WATCHED_SECONDS:
             self.tolerance = 0
@@ -200,8 +209,8 @@ class Suspects:
                     self.retry(part)
             elif part not in ages:
                 continue
-            # A keeper of an older release assigned this waiting partition.  Treat that as its
-            # trial.
+            # The partition should be waiting but has an owner, because a partition keeper of an
+            # older release assigned it.  Treat this as the start of its trial.
             elif each.state == "waiting":
                 self.parts[part] = replace(each, state="trial", since=0.0)
             elif each.crashes <= 1:
@@ -220,7 +229,10 @@ class Suspects:
         self.parts[part] = replace(self.parts[part], state="waiting", since=0.0)
 
     def _is_over(self, passed: float, seconds: float, slack: float = 0.0) -> bool:
-        """Return whether ``seconds`` have passed; if not, schedule a check ``slack`` after that."""
+        """Return whether a timeout of ``seconds`` has expired after ``passed`` seconds.
+
+        If not, schedule another check for ``slack`` seconds after the timeout expires.
+        """
         if passed < seconds:
             self.waits.append(seconds - passed + slack)
         return passed >= seconds

@@ -40,19 +40,19 @@ from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import Unavailable, UringError
 
 SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0
-"""The debounce for joining workers, so that workers started together are assigned together.
+"""How long new workers wait for partitions, so that workers started together get them together.
 
-They receive partitions once no worker has joined for SETTLE_SECONDS, or once the first of them has
-waited for SETTLE_SECONDS_MAX.
+The new workers receive partitions once no further worker has joined for SETTLE_SECONDS, or once the
+first of them has waited for SETTLE_SECONDS_MAX.
 """
 TICK_SECONDS = 0.1
 RETRY_SECONDS = 1.0
 COUNT_SECONDS = 1.0
-"""The delay after an assignment until the keeper rereads the keys to update the metrics."""
+"""How long after an assignment the keeper rereads the keys to update the metrics."""
 ROUND_SECONDS = 5.0
 """The minimum interval between two rounds of load balancing."""
 LARGE_KEYS = 500
-"""The number of keys above which an assignment is computed in a thread, not on the reactor."""
+"""If a set has more keys than this, its assignment is computed in a thread, off the reactor."""
 
 
 @define
@@ -64,7 +64,7 @@ class _Rounds:
     """Whether anything has changed since the last round."""
 
     def begin(self, now: float) -> bool:
-        """Start a round if the minimum interval has passed, and return whether it has."""
+        """Start a round if the minimum interval has passed.  Return whether a round was started."""
         if now < self.next_at:
             return False
         self.next_at = now + ROUND_SECONDS
@@ -88,9 +88,9 @@ class Keeper:
     _settled: dict[str, frozenset[int]] = field(factory=dict, init=False)
     """For each partition set, the workers that are past the join debounce (SETTLE_SECONDS)."""
     _joining: dict[str, tuple[int, float, float]] = field(factory=dict, init=False)
-    """For each partition set: how many new workers wait, and the first and last join times."""
+    """For each partition set: (number of new workers waiting, first join time, last join time)."""
     _rounds: dict[str, _Rounds] = field(factory=dict, init=False)
-    """The state of the rounds for each partition set that is balanced by load."""
+    """The timing of the load balancing rounds, for each partition set that is balanced by load."""
     _is_working: bool = field(default=False, init=False)
     _tick_call: IDelayedCall | None = field(default=None, init=False)
 
@@ -132,7 +132,7 @@ class Keeper:
             each.clear()
 
     def _by_name(self) -> tuple[dict[str, Any], ...]:
-        """Return the dictionaries, keyed by set name, that are valid only while leading."""
+        """Return the per-set dictionaries that must be cleared when this node stops leading."""
         measured = self._engine.measures.partitions, self._engine.measures.partition_details
         return self._settled, self._joining, self._rounds, *measured
 
@@ -181,7 +181,8 @@ class Keeper:
         self._later.pop(name, None)  # this run replaces any scheduled one
         is_round = name in self._rounds and self._rounds[name].begin(self._clock.seconds())
         (keys,) = await read(self._engine, partitions_range(name), stale=True)
-        # The read was truncated.  Workers that are missing from it would be treated as dead.
+        # The read was truncated, so don't use it: workers that are missing from the result would be
+        # treated as dead.
         if keys.more:
             self._log.warn(
                 "cannot assign the partitions of {name}: the keys below partitions/{name}/"
@@ -218,7 +219,8 @@ class Keeper:
         if not found.is_by_load:
             self._rounds.pop(found.name, None)
             return
-        # Delay the first round, because the previous leader's keeper may have just run one.
+        # Delay the first round of load balancing, because the previous leader may have just run
+        # one.
         rounds = self._rounds.setdefault(found.name, _Rounds(self._clock.seconds() + ROUND_SECONDS))
         rounds.is_needed |= last.needs_round or not was_round
         if rounds.is_needed:
@@ -249,7 +251,7 @@ class Keeper:
             measures.partition_details[found.name] = details
 
     def _too_new(self, found: Partitions) -> frozenset[int]:
-        """Return the workers that just joined and must wait in case more are about to join."""
+        """Return the new workers that get no partitions yet, because more may be about to join."""
         name = found.name
         now = self._clock.seconds()
         workers = frozenset(found.workers)

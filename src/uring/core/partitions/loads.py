@@ -23,13 +23,16 @@ from uring.core.placement.by_load import best_level
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 IDLE_SHARE = 0.01
-"""The fraction of the mean load added to every partition, so that idle ones are spread out too."""
+"""A base load added to every partition, as a fraction of the mean load.
+
+It ensures that idle partitions are spread over the workers too.
+"""
 MEASURING_SECONDS = 20.0
 """How long the keeper waits for a worker to report the load of a new partition."""
 NOTICEABLE = 0.1
-"""The keeper saves the loads again once their changes exceed this fraction of the total."""
+"""The partition keeper saves the loads again once they change by this fraction of the total."""
 TOO_HEAVY = 1.2
-"""A partition is reported as too heavy if its load alone exceeds this multiple of a fair share."""
+"""A partition is reported as too heavy if its load exceeds this multiple of a worker's share."""
 SAMPLES, SAMPLE_SECONDS = 60, 15.0
 """The number of load samples to keep, and the minimum interval between two samples."""
 
@@ -39,7 +42,7 @@ class Noted(Struct, frozen=True):
 
     loads: list[Load | None] = []
     unsettled_at: float = 0.0
-    """The wall-clock time when the loads first became known or were last found very uneven."""
+    """The wall-clock time when the loads were last very uneven, or else were first measured."""
 
 
 class Sample(Struct, frozen=True):
@@ -63,14 +66,17 @@ class Loads:
     """The mean of the measured loads, which is also assumed for unmeasured partitions."""
     noted: Noted
     is_complete: bool
-    """False while workers are measuring partitions for the first time."""
+    """False while the first measurement of some partition's load is still pending."""
 
     def of(self, part: int) -> float:
         load = self.measured[part]
         return self.mean if load is None else load
 
     def for_placement(self, part: int) -> float:
-        """Return the partition's load relative to the mean.  It is positive even when idle."""
+        """Return the partition's load relative to the mean.
+
+        The result is greater than zero even if the partition is idle.
+        """
         return self.of(part) / self.mean + IDLE_SHARE if self.mean else 1.0
 
     def by_worker(self, served: Mapping[int, list[int]]) -> dict[int, float]:
@@ -92,7 +98,7 @@ def read_loads(found: Partitions, now: float) -> Loads | None:
     noted = found.note("loads", _NOTED) or Noted()
     measured: list[float | None] = [None] * found.count
     if noted.loads and not found.count % len(noted.loads):
-        pieces = found.count // len(noted.loads)  # more than 1 after a resize
+        pieces = found.count // len(noted.loads)  # more than 1 if the set was resized since
         measured = [each and each / pieces for each in noted.loads] * pieces
     is_complete = True
     for each in found.owned:
@@ -122,9 +128,9 @@ class Evenness:
     fullness: dict[int, float]
     """For each worker with a positive weight, its load divided by its fair share."""
     imbalance: float | None
-    """The fullest worker's load, relative to the best achievable distribution."""
+    """The load of the most loaded worker, divided by what it would be with ideal balancing."""
     too_heavy: dict[int, float]
-    """The partitions that would overload any worker, with the fullness that each one causes."""
+    """Maps each partition that would overload any worker to its load divided by a fair share."""
 
 
 def evenness(found: Partitions, loads: Loads) -> Evenness:
@@ -140,8 +146,8 @@ def evenness(found: Partitions, loads: Loads) -> Evenness:
     fullness = {worker: totals[worker] / weight / mean for worker, weight in weights.items()}
     imbalance = max(fullness.values()) * mean / best_level(parts.values(), weights.values())
     share = mean * max(weights.values())
-    # With more workers than partitions, even an average partition exceeds a worker's fair share, so
-    # also compare with the mean load.
+    # If there are more workers than partitions, even an average partition exceeds a worker's fair
+    # share.  To be too heavy, a partition must therefore also exceed the mean partition load.
     limit = TOO_HEAVY * max(share, loads.mean)
     too_heavy = {part: load / share for part, load in sorted(parts.items()) if load > limit}
     return Evenness(totals, fullness, imbalance, too_heavy)

@@ -51,7 +51,7 @@ class WorkerRecord(Struct, frozen=True):
     started_at: int = 0
     """The wall-clock time when the process started."""
     command: str = ""
-    """A hash of the command line.  The command line is not stored, as it may contain secrets."""
+    """A hash of the command line.  Only a hash is stored, because arguments may contain secrets."""
     replaces: int = 0
     """The worker's previous ID if it has rejoined, for example after an outage; otherwise 0."""
 
@@ -68,7 +68,7 @@ class Report(Struct, frozen=True):
 
 
 class Stopped(Struct, frozen=True):
-    """A marker in ``stopped/NAME`` that reserves a worker's partitions while it restarts."""
+    """The value of ``stopped/NAME``, a key that reserves a restarting worker's partitions."""
 
     worker: int
 
@@ -97,14 +97,14 @@ class Ownership(Struct, frozen=True, omit_defaults=True, gc=False):
     failed_on: int = 0
     """The ID of a previous owner on which the work kept failing, or 0.
 
-    While this is set, the current owner must keep the partition even if the work fails again.
+    While this field is set, the current owner must keep the partition even if the work fails again.
     """
     failed_at: int = 0
     """The wall-clock time when the partition moved away from the worker ``failed_on``."""
     assigned_at: int = 0
     """The wall-clock time when the owner received the partition, in whole seconds."""
     assigned_ms: int = 0
-    """The milliseconds of ``assigned_at``, kept apart because older releases need an int there."""
+    """The millisecond part of ``assigned_at``, which must stay an integer for older releases."""
     load: Load | None = None
     """The partition's load as measured by the previous owner."""
 
@@ -151,7 +151,7 @@ class Partitions:
     paused_revision: int = 0
     """The mod revision of the key ``paused``; 0 if the key does not exist."""
     notes: dict[str, KeyValue] = field(factory=dict)
-    """The keeper's *notes*: the keys below ``keeper/``, in which it persists its own state."""
+    """The keys below ``keeper/``, in which the partition keeper saves its own state."""
 
     @property
     def keys(self) -> Keys:
@@ -185,7 +185,10 @@ class Partitions:
         return self.stopped.get(worker) if found is None else found.name or str(worker)
 
     def candidates(self) -> dict[str, int]:
-        """Return the IDs of workers with a positive weight, by name.  The newest of a name wins."""
+        """Return the IDs of the workers with a positive weight, by name.
+
+        If several workers have the same name, the one that joined last is used.
+        """
         return {it.name or str(id_): id_ for id_, it in self.workers.items() if it.weight > 0}
 
     def is_served(self, owned: Owned) -> bool:
@@ -208,10 +211,10 @@ class Partitions:
         return range(owned.number % step, self.count, step)
 
     def conflicts(self) -> set[Owned]:
-        """Return the ownerships that the keeper cannot have created.
+        """Return the ownerships that are invalid because another client has edited the keys.
 
-        These result from other clients editing the keys: two ownerships cover the same partition,
-        or the current partition count is not a multiple of the count in the ownership.
+        An ownership is invalid if another ownership covers the same partition, or if the set's
+        current partition count is not a multiple of the count stored in the ownership.
         """
         owners = Counter(part for each in self.owned for part in self.parts(each))
         shared = {part for part, count in owners.items() if count > 1}
@@ -251,21 +254,24 @@ def name_of(key: bytes) -> str:
 
 
 def is_report(key: bytes) -> bool:
-    """Return whether a key is a worker's report.  Reports trigger no immediate reassignment."""
+    """Return whether ``key`` holds a worker's status report."""
     return partitions.kind_of(key[1:]) == "report"
 
 
 def elapsed(since: float, now: float) -> float:
     """Return the seconds between two wall-clock times.
 
-    The absolute value makes a wait end early if the clock was set back.  With a negative result,
-    the wait could last for hours.
+    The result is never negative.  If the clock was set back, a timeout that is based on it
+    therefore expires early, instead of lasting for hours.
     """
     return abs(now - since)
 
 
 def numbers_in(stored: Iterable[Sequence[int]], former_count: int, count: int) -> list[int]:
-    """Expand ranges stored with ``former_count`` partitions to numbers for ``count`` partitions."""
+    """Return the partition numbers that the ranges in ``stored`` currently cover.
+
+    The ranges were stored when the set had ``former_count`` partitions, and it now has ``count``.
+    """
     if former_count < 1 or count % former_count:
         return []
     former = (each for first, last in stored for each in range(first, min(last + 1, former_count)))
@@ -316,13 +322,17 @@ def _decode(value: bytes, decoder: Decoder[T]) -> T | None:
 # -- the keepers' leader on etcd -------------------------------------------------------------------
 
 KEEPER_KEY = SYSTEM + b"keeper"
-"""The election key for keepers on etcd, where no uring node exists to run the keeper.
+"""The key that elects one process as the partition keeper when the data is stored in etcd.
 
-The process that creates the key acts as the keeper until its lease expires.
+In a uring cluster, the Raft leader is the keeper.  On etcd, the process that creates this key is
+the keeper until its lease expires.
 """
 _RULES = b"rules=2"
-"""A marker in the election key for keepers that support load balancing, crash isolation and
-pausing.  Keepers of older releases do not write it."""
+"""A suffix of the election key's value that identifies the keeper's feature level.
+
+It shows that the keeper supports load balancing, crash isolation and pausing.  Keepers of older
+releases do not write it.
+"""
 
 
 def leader_value(host: str, pid: int) -> bytes:
@@ -330,5 +340,8 @@ def leader_value(host: str, pid: int) -> bytes:
 
 
 def old_keeper(value: bytes) -> str | None:
-    """Return "HOST PID" if an older release wrote this election value, otherwise None."""
+    """Return the keeper's "HOST PID" if ``value`` comes from an older release, otherwise None.
+
+    ``value`` is the value of ``KEEPER_KEY``.
+    """
     return None if b" rules=" in value else value.decode(errors="replace")

@@ -15,7 +15,7 @@ from uring.core.partitions.model import Partitions
 from uring.core.recipes.partitions import ranges
 
 MOVES_KEPT, RANGES_KEPT, WORKERS_KEPT = 30, 20, 5
-"""The maximum number of log entries, and of partition ranges and worker names in each entry."""
+"""The maximum number of log entries, partition ranges per entry, and worker names per entry."""
 
 Reason: TypeAlias = Literal[
     "start",

@@ -23,7 +23,7 @@ NAMES_SHOWN = 10
 def drain(found: Partitions, worker: str) -> Txn:
     """Make a worker hand over all of its partitions and receive no new ones.
 
-    This sets the worker's weight to 0, which keepers of all releases understand.
+    Draining is stored as a weight of 0, so that partition keepers of older releases honor it too.
     """
     compares = list[Compare]()
     ops = list[Op]()
@@ -34,7 +34,7 @@ def drain(found: Partitions, worker: str) -> Txn:
 
 
 def undrain(found: Partitions, worker: str, now: float) -> Txn:
-    """Make a worker eligible for partitions again, whether it is drained or on probation."""
+    """Let a worker receive partitions again, after a drain or after repeated crashes."""
     crashes = Crashes(found, now)
     compares = [crashes.unchanged()]
     ops = list[Op]()
@@ -81,7 +81,7 @@ def pause(found: Partitions, parts: Collection[int]) -> Txn:
 
 
 def resume(found: Partitions, parts: Collection[int], now: float) -> Txn:
-    """Unpause the given partitions, and immediately retry any that are set aside."""
+    """Unpause the given partitions, and retry those that were set aside for causing crashes."""
     txn = _store_paused(found, found.paused - _checked(found, parts))
     crashes = Crashes(found, now)
     for part in set(crashes.suspects.with_state("aside")).intersection(parts):

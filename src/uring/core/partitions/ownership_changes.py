@@ -29,10 +29,13 @@ from uring.utils.batching import batched
 CHANGES_MAX = 2000
 """The maximum number of ownership changes per transaction.
 
-This limits the time that a node needs to apply the transaction to tens of milliseconds.
+With this limit, a node can apply the transaction within tens of milliseconds.
 """
 GROUP_MAX = 100
-"""The maximum operations per nested transaction. etcd allows 128 over all levels together."""
+"""The maximum number of operations in one nested transaction.
+
+etcd allows 128 operations, counted across all nesting levels.
+"""
 FAILED_CHECK_SECONDS = 60.0
 """How often to check whether a worker on which work failed may receive partitions again."""
 _ENCODE = msgspec.json.encode
@@ -40,7 +43,7 @@ _ENCODE = msgspec.json.encode
 
 @frozen
 class Assignment:
-    """The result of :func:`assign`: what the keeper should commit, and when to check again."""
+    """The result of :func:`assign`: the transaction to commit, and when to check again."""
 
     txn: Txn | None
     """The transaction to commit, or None if nothing has to change."""
@@ -59,7 +62,7 @@ class Assignment:
 def assign(
     found: Partitions, too_new: Collection[int] = (), now: float = 0.0, is_round: bool = False
 ) -> Assignment:
-    """Compute the keeper's next step for an existing partition set.
+    """Compute the next ownership changes for an existing partition set.
 
     The workers in ``too_new`` receive no partitions yet, so that workers that start together get
     their shares in a single step.  ``now`` is the wall-clock time.  If ``is_round`` is true,
@@ -125,10 +128,10 @@ def _note_loads(found: Partitions, loads: Loads, is_very_uneven: bool, now: floa
 
 
 def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]:
-    """Resolve conflicting ownerships in two steps.
+    """Yield the operations that resolve conflicting ownerships, which takes two transactions.
 
-    First tell every running owner to stop.  Once all have been told, delete the ownership keys of
-    those that have stopped.
+    The first transaction tells every running owner to stop.  Later, the ownership keys of the
+    owners that have stopped are deleted.
     """
     owners = [each for each in found.owned if each in conflicts]
     running = [each for each in owners if found.is_served(each) and not each.ownership.next]
@@ -140,7 +143,11 @@ def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]
 
 
 def _stop(found: Partitions, owned: Owned, next_: str | None, now: int) -> Txn:
-    """Return a transaction that tells an owner to stop, unless it has released the partition."""
+    """Return a transaction that tells an owner to stop working on a partition.
+
+    The transaction has no effect if the ownership key has changed since it was read, for example
+    because the owner has released the partition.
+    """
     key = found.owner_key(owned.worker, owned.number)
     value = replace(owned.ownership, next=next_, told_at=now, failed_on=0, failed_at=0)
     return Txn((Compare(key, "mod", "=", owned.revision),), (Put(key, _ENCODE(value)),))
@@ -170,7 +177,7 @@ class _Changes:
     receivers: Mapping[str, int]
     targets: Targets
     withheld: Set[int]
-    """The partitions that no worker may run, because they are paused or set aside."""
+    """The partitions that no worker may run: paused ones, and those set aside after crashes."""
     crashes: Crashes
     loads: Loads | None
     now: float
@@ -202,8 +209,9 @@ class _Changes:
                         self.log.add(reason, each.number, found.worker_name(each.worker), name)
                     yield _stop(found, each, name, int(self.now))
             elif present.next is None and not self.withheld.isdisjoint(found.parts(each)):
-                # There is no next owner, so name the owner itself.  Workers of every release stop
-                # whenever ``next`` is set, even to their own name.
+                # The partition is paused or set aside, so it has no next owner.  Set ``next`` to
+                # the current owner's own name: workers of every release stop whenever ``next`` is
+                # set.
                 name = found.worker_name(each.worker)
                 self.log.add("pause", each.number, name, None)
                 yield _stop(found, each, name, int(self.now))
@@ -220,7 +228,7 @@ class _Changes:
             if found.is_served(each) or not (each.number in targets or each.number in waiting):
                 continue
             if each.worker in found.stopped and len(parts) > 1 and targets.keys().isdisjoint(parts):
-                continue  # the key also covers partitions reserved for this worker
+                continue  # keep the key, which reserves partitions for a restarting worker
             # Delete the old key before creating new ones.  CHANGES_MAX may cut the transaction off
             # at any point, and a partition must never have two owners.
             yield DeleteRange(found.owner_key(each.worker, each.number))
@@ -228,8 +236,9 @@ class _Changes:
                 if part not in targets:
                     continue
                 if part == each.number and self.receivers[targets[part]] == each.worker:
-                    # The same key was just deleted, and a transaction can change a key only once,
-                    # so the next transaction recreates it.
+                    # The partition returns to the same worker, so its new key is the one that was
+                    # just deleted.  A transaction can change a key only once, so leave the creation
+                    # to the next transaction.
                     self.is_unfinished = True
                 else:
                     self._log_take_over(each, part)
@@ -268,8 +277,9 @@ class _Changes:
         if present.next is not None and present.released:
             return  # this move was logged when the owner was told to stop
         name = self.found.worker_name(owned.worker) or self.crashes.new.get(owned.worker)
-        # The crash may have been recorded by an earlier assignment, when no worker was available to
-        # take the partition.  In that case, the partition is still a suspect.
+        # An earlier assignment may have recorded the crash but found no worker to take the
+        # partition.  The crash is then not in ``crashes.new``, but the partition is still listed as
+        # a suspect.
         has_crashed = owned.worker in self.crashes.new or part in self.crashes.suspects.parts
         reason: Reason = "leave"
         if present.failed:

@@ -38,13 +38,16 @@ PROBATION_CRASHES = 2
 PROBATION_SECONDS, PROBATION_SECONDS_MAX = 10.0, 45.0
 """The minimum and maximum time that a crash-looping worker must stay up to receive partitions."""
 STABLE_SECONDS, FORGOTTEN_SECONDS = 60.0, 900.0
-"""A program's crash count is cleared once a new process has stayed up for STABLE_SECONDS, and in
-any case FORGOTTEN_SECONDS after the last crash."""
+"""When a program's crash count is reset.
+
+It is reset once a new process has stayed up for STABLE_SECONDS, or at the latest FORGOTTEN_SECONDS
+after the last crash.
+"""
 PROGRAMS_MAX = 1000
 
 
 class RunningWorker(Struct, frozen=True, array_like=True):
-    """What the keeper remembers about a running worker, for use after the worker's key is gone."""
+    """Saved details of a running worker, which are needed after its key has disappeared."""
 
     program: str
     """The worker's identity across restarts (see :func:`program_of`); empty if it has none."""
@@ -53,7 +56,7 @@ class RunningWorker(Struct, frozen=True, array_like=True):
 
 
 class Crashed(Struct, frozen=True, array_like=True):
-    """The recent crashes of one program."""
+    """The recent crashes of one program (a worker's identity across restarts)."""
 
     count: int
     at: float
@@ -166,8 +169,8 @@ class Crashes:
         before = self.programs.get(member.program)
         count = 0 if before is None else before.count
         if not ages and count < PROBATION_CRASHES:
-            # It owned no partitions, so it may have left cleanly before the keeper saw its
-            # announcement.
+            # The worker owned no partitions, so don't count a crash.  It may have shut down
+            # cleanly, too quickly for the partition keeper to see that it was leaving.
             return
         is_named = member.program.startswith("name ")
         self.new[worker] = member.program.removeprefix("name ") if is_named else str(worker)
@@ -180,14 +183,16 @@ class Crashes:
         # If the same worker crashes again while other workers keep running, the worker is a more
         # likely cause than its partitions.
         others = any(each.program != member.program for each in self.members.values())
-        # If the only worker crashes without owning partitions, the suspects were not the cause.
-        # blame() then resets their solo crash counts.
+        # Blame the partitions that the worker owned.  Call blame() also if the last worker crashed
+        # while it owned nothing: that shows that no partition was the cause, so blame() resets the
+        # counts of failed solo trials.
         if ages or not self.members:
             uptimes = (elapsed(each.joined_at, self._now) for each in self.members.values())
             has_other_cause = counts and is_named and count > 0 and others
             self.suspects.blame(ages, has_other_cause, max(uptimes, default=0.0))
-        # A worker without partitions crashed while others keep running.  This must not restart the
-        # crash-free period before a trial, or one crash-looping worker could block trials forever.
+        # A worker without partitions crashed while others keep running.  Don't call blame(),
+        # because it restarts the crash-free period that must precede a solo trial.  One
+        # crash-looping worker could then block those trials forever.
         else:
             self.suspects.tolerate()
         if self.suspects.new_aside:
@@ -208,10 +213,11 @@ class Crashes:
 
     @staticmethod
     def _is_successor(member: RunningWorker, crashed: Crashed) -> bool:
-        """Return whether ``member`` may be the restart of the process that crashed.
+        """Return whether ``member`` may be a restart of the process that crashed.
 
         A crash is detected only when the lease expires, so the new process may have joined before
-        ``crashed.at``.  Compare with the time when the crashed process joined instead.
+        ``crashed.at``.  It is therefore enough that ``member`` joined after the crashed process
+        did.
         """
         return member.joined_at > crashed.at - crashed.uptime
 
@@ -223,9 +229,10 @@ class Crashes:
         return 0 if crashed is None else crashed.count
 
     def probation(self) -> dict[int, float]:
-        """Return the workers on probation, with the seconds until each may receive partitions.
+        """Return the workers that get no partitions yet because they crashed repeatedly.
 
-        No worker is on probation if that would leave none to do the work.
+        Each worker ID maps to the remaining seconds of its probation.  The result is empty if no
+        other worker is available to do the work.
         """
         found = self._found
         waiting = {}
