@@ -23,10 +23,16 @@ from uring.core.recipes.stored_json import Stored
 
 PREFIX = "assignments/"
 PARTITIONS_PREFIX = "assignments:"
-"""The prefix of an assignment set's partition set, which avoids clashes with user-created sets."""
+"""Prepended to an assignment set's name to form the name of its partition set.
+
+The prefix avoids clashes with partition sets that users create.
+"""
 BITS = 12
 COUNT_MAX = 1 << BITS
-"""The maximum partition count.  One worker may own every partition, and needs a watch for each."""
+"""The maximum number of partitions in an assignment set.
+
+It is limited because a worker needs one watch per partition, and may own all of them.
+"""
 SET_NAME_BYTES_MAX = 200
 NAME_BYTES_MAX = 1024
 
@@ -62,9 +68,9 @@ class Keys:
 
 
 def group(number: int, count: int) -> str:
-    """Return the prefix of BITS that all items of partition ``number`` share.
+    """Return the leading hash bits that the keys of all items in partition ``number`` share.
 
-    Unless ``count`` is a power of two, items of other partitions have this prefix too.
+    Unless ``count`` is a power of two, items of other partitions begin with these bits too.
     """
     return _bits(number)[: math.gcd(count, COUNT_MAX).bit_length() - 1]
 

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 ACTIVE_BEAT = "active-beat"
-"""The name suffix of the schedule that only the active beat process of ``uring.database`` runs."""
+"""The name suffix of a schedule that only the active beat process runs.
+
+It is used by ``uring.database``.
+"""
 DELAYED_TASKS = "delayed-tasks"
 """The name suffix of the timer set that ``send_later`` uses."""
-# These keys are below schedules/ because every beat's access token can write to that prefix.
+# The following keys are below schedules/, because the access token of every Celery beat process can
+# write to that prefix.
 ELECTION = "schedules/beats/election/"
 SENT = "schedules/beats/sent/"
 UNRECORDED = "schedules/beats/unrecorded/"

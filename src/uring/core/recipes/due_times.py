@@ -24,12 +24,15 @@ class Timetable:
     zone: str
 
     def after(self, time: int) -> int:
-        """Return the first due time after ``time``.  Raises InvalidValue if there is none."""
+        """Return the first due time after ``time``.
+
+        Raises InvalidValue if the timetable is invalid or has no further due time.
+        """
         if self.every is not None and self.every > 0:
             return (time // self.every + 1) * self.every
         if self.cron is None:
             raise InvalidValue(f"{self} has no due times")
-        # Imported lazily, because every blocking client loads this module.
+        # Import cronsim lazily, so that clients that use no cron expressions start faster.
         from cronsim import CronSimError
 
         try:
@@ -44,7 +47,10 @@ class Timetable:
             raise InvalidValue(str(error)) from None
 
     def has_same_times(self, other: Timetable) -> bool:
-        """Return whether both have the same due times.  Intervals ignore the time zone."""
+        """Return whether two timetables have the same due times.
+
+        The time zone matters only for cron expressions, not for intervals.
+        """
         return self == other or (self.every is not None and self.every == other.every)
 
     def as_datetime(self, time: int) -> datetime:
@@ -62,7 +68,10 @@ class Timetable:
         return exact.astimezone(_offset(find_zone(self.zone), time // 1000))
 
     def for_display(self, time: int) -> datetime:
-        """Like :meth:`as_datetime`, but fall back to UTC, so that any record can be listed."""
+        """Like :meth:`as_datetime`, but return a UTC time instead of raising an error.
+
+        This allows a record with an unknown zone or an out-of-range time to be listed.
+        """
         try:
             return self.as_datetime(time)
         except InvalidValue:
@@ -90,8 +99,9 @@ def _cron_after(cron: str, zone: str, time: int) -> int:
     local = find_zone(zone)
     due = _first_match(cron, local, time)
     if any(field.startswith("*") for field in cron.split()[-5:-3]):
-        # If a clock change skips midnight, cronsim treats the first time of that day as midnight.
-        # Skip such false matches by checking them against a fixed offset.
+        # If a clock change skips midnight, cronsim wrongly matches the first time of that day as if
+        # it were midnight.  Detect such a false match by repeating the search with a fixed UTC
+        # offset, and move on to the next match.
         while _first_match(cron, _offset(local, due), due - 1) != due:
             due = _first_match(cron, local, due)
         # cronsim advances by whole hours, so it misses matches after a half-hour clock change.
@@ -108,8 +118,8 @@ def _cron_after(cron: str, zone: str, time: int) -> int:
 def _first_match(cron: str, zone: tzinfo, time: int) -> int:
     from cronsim import CronSim
 
-    # cronsim avoids skipped and duplicate runs around daylight saving changes only for five-field
-    # expressions.  So match the minute with five fields, and add the seconds here.
+    # cronsim handles daylight saving changes (no skipped or duplicate runs) only for five-field
+    # expressions.  So let it match the minute with five fields, and add the seconds here.
     before = datetime.fromtimestamp(time // 60 * 60 - 1, zone)
     seconds = sorted(CronSim(cron, before).seconds)
     for minute in CronSim(" ".join(cron.split()[-5:]), before):
@@ -124,7 +134,7 @@ def _offset(zone: tzinfo, time: float) -> timezone:
     return timezone(datetime.fromtimestamp(time, zone).utcoffset() or timedelta())
 
 
-@lru_cache(maxsize=1024)  # looking up a missing zone searches several directories
+@lru_cache(maxsize=1024)  # a lookup of a missing zone searches several directories
 def is_known_zone(name: str) -> bool:
     try:
         find_zone(name)
@@ -134,7 +144,7 @@ def is_known_zone(name: str) -> bool:
 
 
 def find_zone(name: str) -> tzinfo:
-    """Return the time zone with this name.  Raises InvalidValue."""
+    """Return the time zone with this name.  Raises InvalidValue if the name is unknown."""
     if name == "UTC":  # works even without a time zone database
         return UTC
     try:

@@ -24,7 +24,10 @@ def is_running(key: bytes, lease: int) -> bool:
 
 
 def purpose_of(key: bytes, lease: int) -> str | None:
-    """Return "worker", "schedule", "timer", "problems", "group" or "lock"; None for data."""
+    """Return what kind of process a key represents, or None if the key is ordinary data.
+
+    The result is "worker", "schedule", "timer", "problems", "group" or "lock".
+    """
     if is_worker_key(key):
         return "worker"
     if not is_running(key, lease):
@@ -44,21 +47,24 @@ def is_worker_key(key: bytes) -> bool:
 
 
 def is_keeper_key(key: bytes) -> bool:
-    """Return whether a key holds the keeper's own state for a partition set."""
+    """Return whether a key holds the partition keeper's internal state."""
     return kind_of(key) == "note"
 
 
 def is_run_key(key: bytes) -> bool:
     """Return whether a key represents the current run of a schedule.
 
-    Only this key needs its own check: schedule workers, timer workers and group members use keys in
-    the same format as locks.  A timer's claim counts as data, because without it the timer would
-    never run again.
+    Other keys of jobs need no such function.  The keys of schedule workers and timer workers have
+    the format of lock keys, as do those of group members.  A timer's claim (the record of a running
+    attempt) counts as data, because without it the timer would never run again.
     """
     return key.startswith(RUN.encode())
 
 
 def claims_of(key: bytes) -> bytes | None:
-    """For a timer worker's key, return the prefix of its set's claims; otherwise None."""
+    """Given a timer worker's key, return the ``run/`` prefix of the same timer set.
+
+    That prefix holds the claims, which record the running attempts.  Return None for other keys.
+    """
     found = _TIMER_WORKER.fullmatch(key)
     return None if found is None or found[2] != b"worker" else key[: found.end(1)] + b"/run/"

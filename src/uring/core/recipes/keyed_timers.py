@@ -27,7 +27,10 @@ TIME_DIGITS = 15
 
 
 class SlotInfo(Stored, frozen=True):
-    """The value of a slot key, which is created in the same revision as the timer's claim."""
+    """The value of a slot key, which a timer occupies while it runs.
+
+    The slot key is created in the same revision as the timer's claim.
+    """
 
     timer: str
     lease: int
@@ -51,7 +54,7 @@ class KeyedIndex:
         self.by_time = f"{prefix}keyed-by-time/"
 
     def due_of(self, concurrency_key: str) -> str:
-        """Return the prefix of a concurrency key's entries in the index by key."""
+        """Return the prefix of a concurrency key's entries in the ``keyed/due/`` index."""
         return f"{self.due}{_escape(concurrency_key)}/"
 
     def due_before(self, concurrency_key: str, time: int) -> str:
@@ -66,20 +69,23 @@ class KeyedIndex:
         return f"{self.due_before(position.concurrency_key, position.time)}/{position.name}"
 
     def period_of(self, time: int) -> str:
-        """Return the prefix of the period that contains ``time``."""
+        """Return the ``keyed-by-time/`` prefix of the period that contains ``time``."""
         return f"{self.by_time}{time - time % PERIOD_MS:0{TIME_DIGITS}}/"
 
     def entry_keys(self, position: Position) -> tuple[str, str]:
-        """Return the keys of a timer's two entries: in the index by key, and the index by time."""
+        """Return a timer's keys in the ``keyed/due/`` index and the ``keyed-by-time/`` index."""
         key = self.due_key(position)
         return key, self.period_of(position.time) + key.removeprefix(self.due)
 
     def group_end(self, position: Position) -> str:
-        """Return a key that sorts just after this concurrency key's entries in this period."""
+        """Return the end of the ``keyed-by-time/`` range that contains ``position``.
+
+        The range holds the entries that have the same concurrency key and period.
+        """
         return f"{self.period_of(position.time)}{_escape(position.concurrency_key)}/:"
 
     def parse_entry(self, key: str) -> Position:
-        """Parse a key of either index.  Raises InvalidValue."""
+        """Parse a key of either index.  Raises InvalidValue if the key is malformed."""
         if key.startswith(self.by_time):
             rest = key.removeprefix(self.by_time).partition("/")[2]
         else:
@@ -100,7 +106,10 @@ class KeyedIndex:
         return f"{self.slots_of(concurrency_key)}{number}"
 
     def parse_slot(self, key: str) -> tuple[str, int]:
-        """Return the concurrency key and slot number in a slot's key.  Raises InvalidValue."""
+        """Return the concurrency key and the slot number in a slot's key.
+
+        Raises InvalidValue if the key is malformed.
+        """
         escaped, _, number = key.removeprefix(self.slot).partition("/")
         if not (escaped and number.isdecimal() and len(number) < 10):
             raise InvalidValue(f"{key!r} is not the key of a slot")

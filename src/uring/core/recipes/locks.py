@@ -23,10 +23,11 @@ DIGITS = 16
 """The number of hexadecimal digits of the lease ID in the lock keys that uring creates."""
 SUFFIX_LENGTH = len("/") + DIGITS
 GROUPS_PREFIX = "groups/"
-"""The key prefix of groups.  A group's members are stored as the queue of the lock ``groups/NAME``.
+"""The key prefix of groups.
 
-Nobody waits for that lock.  Using the lock format lets export, copy and restore recognise that each
-key represents a process.
+A group's members are stored like the waiters of a lock named ``groups/NAME``, although nobody waits
+for that lock.  Because the keys look like lock keys, export, copy and restore recognize that they
+represent processes.
 """
 NAME_RULE = "a name has printable characters, and does not end with /"
 
@@ -39,12 +40,19 @@ _LIMIT = re.compile(rb"uring:(?:shared|limit=([1-9][0-9]{0,18})) ")
 
 
 def is_valid_name(name: str) -> bool:
-    """Return whether ``name`` follows :data:`NAME_RULE`. etcd's API also accepts other names."""
+    """Return whether ``name`` follows :data:`NAME_RULE`.
+
+    Locks that are taken through the etcd API do not have to follow the rule.
+    """
     return bool(name) and name.isprintable() and not name.endswith("/")
 
 
 def new_lease_id(random_bytes: Callable[[int], bytes]) -> int:
-    """Return a random lease ID that is far from node-assigned IDs, and exact in JavaScript."""
+    """Return a random lease ID for a client to request.
+
+    The ID is far above the IDs that nodes assign, but below 2**53, so that JavaScript can represent
+    it exactly.
+    """
     return 1 << 52 | int.from_bytes(random_bytes(7)) >> 4
 
 
@@ -71,7 +79,7 @@ def split_key(key: bytes) -> tuple[bytes, int] | None:
 
 
 def is_lock_key(key: bytes, lease: int) -> bool:
-    """Return whether ``key`` ends in the ID of the lease it is attached to (0 means none)."""
+    """Return whether ``key`` ends in the ID of its own lease.  ``lease`` is 0 if it has none."""
     found = split_key(key)
     return found is not None and 0 != found[1] == lease % _ID_END
 
@@ -79,9 +87,9 @@ def is_lock_key(key: bytes, lease: int) -> bool:
 def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
     """Return whether ``key``, attached to ``lease``, holds or waits for the lock ``name``.
 
-    A key without a lease is ordinary data.  A key that ends in 16 digits counts even if they do not
-    match its lease.  This is because a restore reattaches a previous holder's key to a new lease,
-    so that other processes keep waiting until that holder has stopped.
+    A key without a lease is ordinary data.  A key that ends in 16 hexadecimal digits is part of the
+    queue even if the digits are not its lease ID.  Such keys exist after a restore, which attaches
+    a previous holder's key to a new lease so that others wait until that holder has stopped.
     """
     if not lease or key.rpartition(b"/")[0] != name:
         return False
@@ -89,10 +97,10 @@ def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
 
 
 def resembles_lock_key(key: bytes, has_value: bool) -> bool:
-    """Guess whether a key belonged to a lock, for when its lease is unknown.
+    """Guess whether a key belonged to a lock when the key's lease is unknown.
 
-    A key with a short suffix, such as ``session/12``, is more likely to be data, unless its value
-    is empty like that of an etcd lock.
+    A key with a short suffix, such as ``session/12``, is assumed to be data unless its value is
+    empty. etcd's lock keys have such short suffixes and empty values.
     """
     return _has_all_digits(key) or (not has_value and split_key(key) is not None)
 
@@ -106,7 +114,10 @@ def _has_all_digits(key: bytes) -> bool:
 
 
 def with_limit(value: AnyStr, limit: float) -> AnyStr:
-    """Prefix ``value`` with the marker for ``limit``.  A reader (shared lock) has no limit."""
+    """Prefix a lock key's ``value`` with ``limit``, the number of holders that it accepts.
+
+    For a shared (read) lock, ``limit`` is infinite.
+    """
     mark = "uring:shared " if limit == math.inf else f"uring:limit={limit} "
     return (mark if isinstance(value, str) else mark.encode()) + value
 

@@ -28,7 +28,10 @@ from collections.abc import Sequence
 
 PREFIX = "partitions/"
 COUNT_MAX = 1 << 14
-"""The maximum size of a partition set.  The keeper reads the whole set for each assignment."""
+"""The maximum number of partitions in a set.
+
+It is limited because the partition keeper reads all of a set's keys for each reassignment.
+"""
 WEIGHT_MAX = 65_535
 
 _KEY = re.compile(
@@ -52,11 +55,14 @@ class Keys:
         self.stopped = f"{prefix}stopped/"
 
     def owner(self, worker: int, number: int | str = "") -> str:
-        """Return a worker's ownership key for a partition, or without ``number`` their prefix."""
+        """Return a worker's ownership key for partition ``number``.
+
+        Without ``number``, return the prefix of all of the worker's ownership keys.
+        """
         return f"{self.owners}{worker}/{number}"
 
     def former_worker(self, worker: int) -> str:
-        """Return the key that reserves partitions for a worker from before a backup restore.
+        """Return the key that reserves the partitions of a worker found in a restored backup.
 
         That worker may still be running, so its partitions must not move until it has stopped.
         """
@@ -69,13 +75,16 @@ def partition_number(key: str, count: int) -> int:
 
 
 def kind_of(key: bytes) -> str | None:
-    """Return "count", "worker", "report", "owner", "stopped" or "note"; None for other keys."""
+    """Return the kind of a partition set's key, or None for any other key.
+
+    The kind is "count", "worker", "report", "owner", "stopped" or "note" (a ``keeper/`` key).
+    """
     found = _KEY.fullmatch(key)
     return None if found is None else found.lastgroup
 
 
 def workers_that_use(key: bytes) -> bytes | None:
-    """For a ``count`` key, return the prefix of the workers that depend on it; otherwise None."""
+    """Given a partition set's ``count`` key, return its ``workers/`` prefix; otherwise None."""
     return key.removesuffix(b"count") + b"workers/" if kind_of(key) == "count" else None
 
 

@@ -21,25 +21,29 @@ from uring.core.recipes.stored_json import Stored
 
 PREFIX = "rate-limits/"
 SKEW_SECONDS_MAX = 3.0
-"""A state whose write time is further in the future than this was written with a wrong clock."""
+"""If a state's write time is more than this far in the future, its writer's clock was wrong."""
 ROUNDING_SECONDS = 2e-6
 VERSION_MAX = 1 << 31
-"""The key version from which ``busy_until`` is stored as an absolute time.
+"""From this key version on, ``busy_until`` is stored as an absolute time.
 
-Versions stop counting at twice this number, so values cannot stay relative to them.
+Normally it is stored relative to the key's version.  That would break at twice this number, where a
+key's version stops increasing.
 """
 HORIZON_SECONDS_MAX = 0.5
-"""How far in advance a slot can be reserved."""
+"""How far in advance a caller can reserve a slot (the time at which its call is allowed)."""
 POSTPONE_SECONDS = 30.0
 """How soon a postponed job should try again, in case the limit has been raised meanwhile."""
 POSTPONE_SPACING_SECONDS = 0.05
 """The gap between postponed jobs' retries, so that a large backlog cannot overload workers."""
 TURN_SECONDS_MIN = 1.0
-"""The minimum length of a turn: the time a postponed job may need to start and reach its call."""
+"""The minimum length of a turn, a period in which the limit is reserved for postponed jobs.
+
+A postponed job may need this long to start and to reach its rate-limited call.
+"""
 
 
 class Call(NamedTuple):
-    """One call's cost, and the limit's settings as configured by the caller."""
+    """The cost of one rate-limited call, and the limit's settings as the caller configured them."""
 
     cost: int
     burst: int
@@ -47,25 +51,31 @@ class Call(NamedTuple):
 
     @property
     def seconds(self) -> float:
-        """The time that the limit needs to recover from this call."""
+        """The call's cost in seconds: how long the limit takes to regain the capacity it uses."""
         return self.cost * self.interval
 
 
 class Postponed(Stored, frozen=True):
     """A summary of the jobs that the limit has rejected and that will try again later.
 
-    A postponed job would never find a free slot while other callers are waiting, because those
-    reserve every slot in advance.  Time is therefore divided into *turns*, and every second turn is
-    left to the postponed jobs.
+    Waiting callers reserve every slot in advance, so a postponed job would never find a free slot
+    when it retries.  Time is therefore divided into *turns*, and every second turn is reserved for
+    the postponed jobs.
     """
 
     until: float
     wait: float
-    """How long the jobs will wait for a slot.  Only callers that wait longer yield to them."""
+    """How many seconds the jobs are willing to wait for a slot.
+
+    Only callers that are willing to wait longer than this yield to the jobs.
+    """
     turn: float
 
     def turn_end(self, time: float) -> float:
-        """Return the end of the jobs' turn that contains ``time``, or ``time`` if it is in none."""
+        """If ``time`` is in a period reserved for postponed jobs, return the end of that period.
+
+        Otherwise return ``time`` itself.
+        """
         turn = max(self.turn, TURN_SECONDS_MIN)
         number = time // turn
         return time if number % 2 else max(time, min((number + 1) * turn, self.until))
@@ -77,12 +87,12 @@ class State(Stored, frozen=True):
     """The time at which all granted calls have been paid for: GCRA's theoretical arrival time."""
     paused_until: float = 0
     queue_end: float = 0
-    """The time at which the next rejected job should be told to retry."""
+    """The retry time to give to the next job that the limit rejects."""
     interval: float = 0
-    """The cost of one call in seconds, which each new key version adds to ``busy_until``."""
+    """The cost of one call, in seconds.  Each write of the key adds it to ``busy_until``."""
     postponed: Postponed | None = None
     has_horizon: bool = False
-    """False if release 0.5 wrote the state.  Its callers reserve slots arbitrarily far ahead."""
+    """False if the state was written by release 0.5, which reserves slots arbitrarily far ahead."""
 
     # -- the stored value ------------------------------------------------------------------------
 
@@ -116,7 +126,7 @@ class State(Stored, frozen=True):
 
     @property
     def idle_from(self) -> float:
-        """The time from which the key can be deleted."""
+        """The time after which this state restricts no calls, so that its key can be deleted."""
         return max(self.busy_until, self.paused_until)
 
     # -- calls -----------------------------------------------------------------------------------
@@ -135,24 +145,27 @@ class State(Stored, frozen=True):
     def reservable_from(self, now: float, call: Call, waiting_since: float) -> float:
         """Return the earliest time at which a caller may reserve the next slot.
 
-        The longer a caller has waited, the further ahead it may reserve, so processes are served in
-        turn.  The call's cost is ignored, because otherwise cheap calls would starve expensive
-        ones.
+        The longer a caller has waited, the further ahead it may reserve, so that the
+        longest-waiting process goes first.  The call's cost is ignored, because otherwise cheap
+        calls would starve expensive ones.
         """
         if not self.has_horizon and now - waiting_since > call.interval:
-            return now  # 0.5 callers have no horizon and would take every slot
+            # Reserve immediately.  Callers of release 0.5 reserve arbitrarily far ahead, and would
+            # otherwise take every slot.
+            return now
         slot = self.slot(now, call._replace(cost=1))
         waited = max(0.0, slot - waiting_since)
         seniority = waited / (waited + 4 * call.interval) if waited else 0
         return slot - HORIZON_SECONDS_MAX * (1 + seniority) / 2
 
     def refund(self, now: float, call: Call, slot: float) -> Self:
-        """Return the state after cancelling an unused reservation for ``slot``.
+        """Return the state after cancelling an unused reservation for the time ``slot``.
 
-        Later reservations keep their times, so only the part of the cost that extends beyond them
-        is refunded.
+        The refund may be partial.  Reservations that were made afterwards keep their times, so only
+        the part of the call's cost that extends past the last of them is refunded.
         """
-        # The rate has changed, so at_rate() may have rescaled this call's cost.
+        # Refund nothing if the rate has changed, because at_rate() may have rescaled this call's
+        # cost.
         if self.interval not in (0, call.interval):
             return self
         latest = max(slot, self.slot(now, call._replace(cost=0)))
@@ -162,7 +175,8 @@ class State(Stored, frozen=True):
     def at_rate(self, now: float, interval: float) -> Self:
         """If the limit has been raised, rescale the outstanding cost to the shorter ``interval``.
 
-        Slots within the horizon may already be reserved, so they are left unchanged.
+        The next ``HORIZON_SECONDS_MAX`` are not rescaled, because callers may already have reserved
+        slots in that time.
         """
         fixed = max(now, self.paused_until) + HORIZON_SECONDS_MAX
         if interval >= self.interval or self.busy_until <= fixed:
@@ -178,8 +192,8 @@ class State(Stored, frozen=True):
     def postpone(self, now: float, slot: float, cost: float, wait: float) -> tuple[Self, float]:
         """Record one more rejected job.  Return the new state and the time at which to retry.
 
-        This reserves no slot.  It only spaces out the rejected jobs' retries at the limit's rate,
-        or more closely if that would take longer than ``POSTPONE_SECONDS``.
+        No slot is reserved for the job.  The retries of rejected jobs are only spaced out to match
+        the limit's rate, or more closely if they would take longer than ``POSTPONE_SECONDS``.
 
         :param slot: The time at which the limit has room for the job's call.
         :param cost: The call's cost in seconds.
@@ -187,8 +201,8 @@ class State(Stored, frozen=True):
         """
         latest = max(now, self.paused_until) + POSTPONE_SECONDS
         others = self.postponed if self.postponed and self.postponed.until > now else None
-        # If no job was rejected recently, the jobs in a long queue may have been cancelled, so cap
-        # the queue's length.
+        # If no job was rejected recently, the jobs that were told to retry much later may have been
+        # cancelled.  In that case, cap ``queue_end`` so that this job does not wait behind them.
         queue_end = self.queue_end if others else min(self.queue_end, latest)
         time = max(queue_end, min(slot, latest))
         spacing = min(cost, max(latest - time, POSTPONE_SPACING_SECONDS))
@@ -201,7 +215,10 @@ class State(Stored, frozen=True):
         return replace(self, queue_end=time + spacing, postponed=jobs), time
 
     def gives_way_until(self, now: float, call: Call, wait: float, deadline: float) -> float | None:
-        """Return until when a caller must yield to postponed jobs, or None if it need not."""
+        """Return the time until which a caller must leave the slots to postponed jobs.
+
+        Return None if the caller does not have to wait for them.
+        """
         if self.postponed is None or wait <= self.postponed.wait:
             return None
         slot = self.slot(now, call)

@@ -15,15 +15,21 @@ from attrs import frozen
 RETRY_MS, RETRY_MS_MAX = 1000, 60_000
 """The initial and maximum backoff after a failed attempt.  It doubles with each failure."""
 CRASH_MS, CRASH_MS_MAX = 3000, 300_000
-"""The initial and maximum backoff after a crash, starting with the second consecutive crash.
+"""The initial and maximum backoff after a crash.  It applies from the second consecutive crash.
 
-This allows 4 crashes in 15 s, and 6 in a minute.
+With these values, a job can crash at most 4 times in 15 seconds, and 6 times in a minute.
 """
 SUSPECT_CRASHES = 2
-"""Jobs with this many consecutive crashes are suspects.  A client runs one suspect at a time."""
+"""After this many consecutive crashes, a job is suspected of killing its process.
+
+A client runs only one such job at a time.
+"""
 ISOLATED_CRASHES = 3
-"""After this many consecutive crashes, the final attempt that ``max_attempts`` allows runs in
-isolation: its client runs no other job at the same time."""
+"""The number of consecutive crashes after which a job's final attempt runs in isolation.
+
+The final attempt is the last one that ``max_attempts`` allows.  In isolation, the client runs no
+other job at the same time.
+"""
 ISOLATION_MS, ISOLATION_MS_MAX = 60_000, 3_600_000
 """The initial and maximum time that other jobs wait for an isolated attempt.
 
@@ -31,7 +37,7 @@ The time doubles with each crash.
 """
 
 INTERRUPTION = "interrupted: "
-"""The prefix of every error message that is not the job's fault."""
+"""The prefix of the error message of an attempt that ended through no fault of the job."""
 INTERRUPTED = f"{INTERRUPTION}its process has ended, or has lost the run"
 GIVEN_UP = "given up: its process has ended in the last attempt that max_attempts allows"
 TIMED_OUT = "TimeoutError: the job has not ended within its time limit"
@@ -68,8 +74,8 @@ def _doubled(first: int, times: int, maximum: int) -> int:
 class Rules:
     """A job's retry policy.
 
-    In the methods, ``attempts`` includes the current attempt, but excludes attempts that their own
-    process interrupted, for example to shut down.
+    The methods' ``attempts`` argument includes the current attempt.  It excludes attempts that the
+    process interrupted deliberately, for example to shut down.
     """
 
     retries: int = 0
@@ -86,6 +92,7 @@ class Rules:
     def gives_up(self, attempts: int, was_alone: bool) -> bool:
         """Return whether to give up the run after a crash.
 
-        ``was_alone`` is true if the client was running no other job that could have caused it.
+        ``was_alone`` is true if the process was running no other job that could have caused the
+        crash.
         """
         return self.is_last(attempts) and was_alone

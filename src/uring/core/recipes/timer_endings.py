@@ -15,7 +15,8 @@ from uring.core.recipes.timers import Record
 Ending: TypeAlias = Literal["succeeded", "failed", "none"]
 """The outcome of an attempt.
 
-A crash counts as "failed". "none" means that the job was snoozed, interrupted or never called.
+A crash counts as "failed".  The value "none" means that the job was snoozed, interrupted or never
+called.
 """
 
 

@@ -14,9 +14,9 @@ from uring.core.recipes.stored_json import HasValue, Stored
 from uring.core.recipes.timers import Keys, Record
 
 EVENTS_MAX, TRACEBACKS_MAX, DATA_BYTES_MAX = 20, 3, 512
-"""Limits per timer name: the events kept, the tracebacks kept, and the size of an event's data."""
+"""The maximum number of events and tracebacks per timer name, and of data bytes per event."""
 NAMES_MAX = 250_000
-"""The maximum number of timer names with a history in one set.  The oldest are deleted first."""
+"""The maximum number of histories (one per timer name) in a set.  The oldest are deleted first."""
 
 
 class SetOptions(Stored, frozen=True):
@@ -45,8 +45,11 @@ class Event(Stored, frozen=True):
     traceback: str | None = None
     data: msgspec.Raw = msgspec.Raw(b"null")
     is_skipped: bool = False
-    """Whether the run was skipped.  This is a separate field because 0.5.1 could not read a history
-    with an unknown ``outcome``."""
+    """Whether the run was skipped.
+
+    It is not stored as ``outcome="skipped"``, because release 0.5.1 cannot read a history that
+    contains an unknown outcome.
+    """
 
     @property
     def shown_outcome(self) -> Outcome:
@@ -74,7 +77,10 @@ class History(Stored, frozen=True):
 def add_event(
     keys: Keys, name: str, stored: HasValue | None, event: Event, keep: int
 ) -> dict[str, str | None]:
-    """Return the changes that add ``event`` to the history in ``stored``; None deletes a key."""
+    """Return the key changes that add ``event`` to the timer history in ``stored``.
+
+    The result maps each key to its new value, or to None if the key must be deleted.
+    """
     old = History.of(stored) or History()
     events = (event, *old.since(event.recorded - keep))[:EVENTS_MAX]
     trimmed = (replace(each, traceback=None) for each in events[TRACEBACKS_MAX:])

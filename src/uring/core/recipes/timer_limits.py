@@ -17,11 +17,12 @@ BACKLOGS_SHOWN = 5
 
 @frozen
 class PublishedLimits:
-    """The limits that a timer set's workers have published, and the slots in use.
+    """The limits that a timer set's workers have published, and the concurrency slots in use.
 
-    A worker with spare capacity starts every due timer that its limits allow, so any timers that
-    remain due must be held back by a limit.  The slots alone would not show this reliably, because
-    a busy concurrency key's slot is briefly free after each run.
+    This is used to tell whether a due timer is held back by a limit.  A worker with spare capacity
+    starts every due timer that its limits allow, so if such a worker exists, a limit must be the
+    reason.  Checking only for free slots would be unreliable, because even a busy concurrency key
+    has a free slot for a moment after each run.
     """
 
     runs_keyed: bool
@@ -51,7 +52,7 @@ class PublishedLimits:
         per_key = max(filter(None, limits)) if limits and all(limits) else None
         taken = []
         for key in slots:
-            with suppress(InvalidValue):  # skip keys that hold unrelated data
+            with suppress(InvalidValue):  # skip keys that are not valid slot keys
                 taken.append(keys.keyed.parse_slot(key))
         usable = Counter(key for key, number in taken if per_key and number < per_key)
         has_rate_limit = any(info.has_rate_limit for info in free)
@@ -72,7 +73,10 @@ class PublishedLimits:
         return self.limits_all_keys or concurrency_key in self.saturated
 
     def largest(self, backlogs: Mapping[str, int]) -> list[dict[str, Any]]:
-        """Describe the concurrency keys with the largest backlogs, given each one's due count."""
+        """Describe the concurrency keys with the largest backlogs.
+
+        ``backlogs`` maps each concurrency key to its number of due timers.
+        """
         keys = sorted(filter(backlogs.get, backlogs), key=lambda key: (-backlogs[key], key))
         return [
             {

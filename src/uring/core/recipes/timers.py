@@ -48,7 +48,7 @@ class Failure(Stored, frozen=True):
     crashes: int = 0
     failed: bool = False
     moved_on: bool = False
-    """Whether a recurring timer has moved past the failed run.  Not stored before 0.6."""
+    """Whether a recurring timer has advanced past the failed run.  Releases before 0.6 omit it."""
 
 
 class ClaimInfo(Stored, frozen=True):
@@ -62,12 +62,21 @@ class ClaimInfo(Stored, frozen=True):
     number: int = 0
     """A number that distinguishes the claims of one worker."""
     is_alone: bool = False
-    """Whether the client is running no other job.  Stored only if a crash could give up the run."""
+    """Whether the process is running no other job, so that a crash can be blamed on this one.
+
+    It is set only if a crash of this attempt could cause the run to be given up.
+    """
     merges: bool = False
-    """Whether the worker keeps changes made to the record during the run; 0.4 does not."""
+    """Whether the worker preserves changes that others make to the timer during the run.
+
+    Workers of release 0.4 do not.
+    """
     concurrency_key: str | None = None
     slot: int = 0
-    """The run's slot number under ``concurrency_key``.  The record's key may have changed since."""
+    """The concurrency slot that the run occupies under this claim's ``concurrency_key``.
+
+    The claim has its own copy of that key, because the timer's key can change during the run.
+    """
 
 
 class WorkerInfo(Stored, frozen=True):
@@ -106,28 +115,29 @@ class Record(Stored, frozen=True):
     missed: Literal["all", "last"] = "last"
     data: msgspec.Raw = msgspec.Raw(b"null")
     attempts: int = 0
-    """The number of finished attempts of the run for ``due``."""
+    """The number of finished attempts of the current run (the one for ``due``)."""
     failures: int = 0
-    """The number of failed attempts of the run for ``due``."""
+    """The number of failed attempts of the current run."""
     crashes: int = 0
     """The number of consecutive crashes, including those of earlier runs."""
     error: str | None = None
     """The error of the last attempt."""
     failed: bool = False
-    """Whether this one-time timer has been given up."""
+    """Whether this is a one-time timer that has failed and will not be retried."""
     uncounted: int = 0
-    """The number of attempts for ``due`` that do not count towards ``max_attempts``."""
+    """The number of attempts of the current run that do not count towards ``max_attempts``."""
     is_padded: bool = False
     """Whether ``attempts`` is stored as 1 although it is really 0.
 
-    With 0 attempts, a 0.4 worker would advance ``due`` and skip this run.
+    This protects a postponed run from workers of release 0.4.  If they saw 0 attempts, they would
+    advance ``due`` and skip the run.
     """
     failed_due: int | None = None
     """The due time of a recurring timer's last run, if that run was given up."""
     traceback: str | None = None
     """The last part of the traceback for ``error``."""
     snoozes: int = 0
-    """How many times the job has snoozed the run for ``due``."""
+    """How many times the job has snoozed the current run."""
     concurrency_key: str | None = None
     trace: Any = None
     """The trace context of the call that set the timer.
@@ -164,7 +174,7 @@ class Record(Stored, frozen=True):
             raise InvalidValue(f"the data of the timer cannot be read: {error}") from None
 
     def continues(self, old: Record | None) -> bool:
-        """Return whether setting this timer should keep the run state of the existing ``old``."""
+        """Return whether this timer, when it replaces ``old``, should keep ``old``'s run state."""
         if old is None or old.failed or not self.is_recurring:
             return False
         return self.timetable.has_same_times(old.timetable)
@@ -181,7 +191,7 @@ class Record(Stored, frozen=True):
         )
 
     def begin(self, now: int) -> Self:
-        """Start an attempt at ``now``.  Raises InvalidValue if the timetable is unusable."""
+        """Start an attempt at ``now``.  Raises InvalidValue if no next due time can be computed."""
         due = self.due
         if self.is_recurring:
             self.timetable.after(due)  # fail now rather than after the job has run
@@ -203,7 +213,7 @@ class Record(Stored, frozen=True):
         return snoozed.postpone(until)
 
     def retry(self, now: int) -> Self:
-        """Make the failed run due at ``now``.  Return ``self`` if there is nothing to retry."""
+        """Make the failed run due at ``now``.  Return ``self`` if no run has failed."""
         if self.failed:
             again = replace(self, failed=False, uncounted=self.attempts)
         elif self.error is not None and self.attempts:  # the run is already waiting for a retry
@@ -216,13 +226,17 @@ class Record(Stored, frozen=True):
         return replace(again, start=now, failures=0, crashes=0, error=None, traceback=None)
 
     def trigger(self, now: int) -> Self:
-        """Make the next attempt start at ``now``.  An idle recurring timer gets an extra run."""
+        """Make the next attempt start at ``now``.
+
+        A recurring timer that is waiting for its next due time gets an extra run.
+        """
         if self.failed:
             return self.retry(now)
         if self.start <= now:
             return self
-        # Add an extra run only if ``due`` would still be the next due time after it.  If this clock
-        # is behind, the timer would otherwise go back to a due time that has already run.
+        # After an extra run, the timer continues with the first due time after ``now``.  If this
+        # machine's clock is behind, that could be a due time that has already run.  So add an extra
+        # run only if the timer would continue with ``due``.
         if self.is_recurring and not self.attempts and self.timetable.after(now - 1) == self.due:
             return replace(self, due=now, start=now)
         return replace(self, start=now)
@@ -315,7 +329,11 @@ class Keys:
         return f"{self.expiry}{time:0{TIME_DIGITS}}/{name}"
 
     def parse_due(self, key: str, index: str | None = None) -> tuple[int, str]:
-        """Return the time and timer name in a key of ``due`` or ``index``.  Raises InvalidValue."""
+        """Return the time and timer name in an index key.
+
+        ``index`` is the index's prefix, by default that of the due times.  Raises InvalidValue if
+        the key is malformed.
+        """
         time, _, name = key.removeprefix(index or self.due).partition("/")
         if len(time) != TIME_DIGITS or not time.isdecimal():
             raise InvalidValue(f"{key!r} is not the key of a due time")
@@ -324,9 +342,10 @@ class Keys:
     def changes(
         self, name: str, old: Record | None, new: Record | None, is_running: bool = False
     ) -> dict[str, str | None]:
-        """Return the changes that replace the record ``old`` with ``new``; None deletes a key.
+        """Return the key changes that replace the record ``old`` with ``new``.
 
-        A running timer gets no index entry here.  It is indexed when its claim is released.
+        The result maps each key to its new value, or to None if the key must be deleted.  A running
+        timer gets no entry in the index of due times; :meth:`release` adds it after the attempt.
         """
         changes = {self.timer + name: None if new is None else new.encode()}
         if old is not None and not (old.failed or is_running):
@@ -349,7 +368,7 @@ class Keys:
         return self.changes(name, None, new) | {self.failed + name: None}
 
     def release(self, name: str, old: Record | None, new: Record | None) -> dict[str, str | None]:
-        """Return the changes that update and reindex a timer when its claim is released."""
+        """Return the key changes that update and reindex a timer after an attempt has ended."""
         changes = self.changes(name, old, new, is_running=True)
         if new is not None and not new.failed:
             changes |= self.entries(name, new)

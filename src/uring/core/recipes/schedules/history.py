@@ -12,7 +12,7 @@ HISTORY_LENGTH = 20
 
 
 def history_key(name: str, count: int) -> str:
-    """Return the history key for attempt number ``count``.  A later attempt will reuse the key."""
+    """Return the key that stores attempt number ``count``.  The keys are reused cyclically."""
     return f"{HISTORY}{name}/{count % HISTORY_LENGTH:02}"
 
 
@@ -33,5 +33,6 @@ def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[P
     if current is None or len(attempts) < HISTORY_LENGTH:
         return attempts
     is_over = (attempts[0].due, attempts[0].attempt) == (current.due, current.attempt)
-    # While an attempt is running, its slot in the ring buffer still holds the oldest attempt.
+    # A running attempt has not overwritten its slot in the ring buffer yet.  The first item is then
+    # really the oldest attempt, so drop it.
     return attempts if is_over else attempts[1:]

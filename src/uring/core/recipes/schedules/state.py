@@ -20,11 +20,17 @@ from uring.core.recipes.schedules.keys import HISTORY, STATE
 from uring.core.recipes.stored_json import HasValue, decode
 
 FORMER_MAX = 20
-"""The maximum number of replaced timetables that are kept because they still have runs due."""
+"""The maximum number of previous timetables that a schedule keeps.
+
+A replaced timetable is kept for as long as it has due times that have not run yet.
+"""
 EXTERNAL_RETRY_MS_MAX = 4000
-"""The maximum retry backoff for an external schedule, whose job only sends a message."""
+"""The maximum retry backoff for a schedule that another scheduler, such as Celery beat, drives.
+
+It is short because the job of such a schedule only sends a message.
+"""
 LATE_MS = 60_000
-"""With ``missed="none"``, a run that is later than this is skipped."""
+"""With ``missed="none"``, a run is skipped if it is more than this many milliseconds late."""
 
 Missed = Literal["all", "last", "none"]
 
@@ -43,7 +49,10 @@ class Attempt:
 
 @frozen
 class PastAttempt(Attempt):
-    """An attempt in the history.  Tracebacks are kept out of the state, which everyone watches."""
+    """An attempt as stored in the history, where it also has a traceback.
+
+    :class:`State` omits tracebacks to stay small, because every process watches it.
+    """
 
     traceback: str | None = None
     is_skipped: bool = False
@@ -64,7 +73,7 @@ class State:
     current: Attempt | None = None
     """The latest attempt of the unfinished run: running, interrupted, or waiting for a retry."""
     is_early: bool = False
-    """Whether ``current`` was claimed before its due time, which is then its start time."""
+    """Whether ``current`` was claimed ahead of time.  If so, its start time is its due time."""
     failures: int = 0
     """The number of failed attempts of the current run."""
     last: Attempt | None = None
@@ -72,7 +81,10 @@ class State:
     count: int = 0
     """The total number of attempts started, which also selects the next history key."""
     external: bool = False
-    """Whether another scheduler, such as Celery's, sets ``next``; ``cron`` is then any text."""
+    """Whether another scheduler, such as Celery beat, computes ``next``.
+
+    If so, the timetable's ``cron`` may be arbitrary text rather than a cron expression.
+    """
     uncounted: int = 0
     """The number of attempts of the current run that do not count towards ``max_attempts``."""
     retry_at: int | None = None
@@ -84,7 +96,10 @@ class State:
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
-        """Decode a state, ignoring fields added by later releases.  Raises InvalidValue."""
+        """Decode a state, ignoring fields added by later releases.
+
+        Raises InvalidValue if ``value`` is not a valid state.
+        """
         if (state := decode(cls, value)) is None:
             raise InvalidValue(f"this is not the state of a schedule: {value!r:.100}")
         return state
@@ -126,7 +141,7 @@ class State:
 
     def with_timetable(self, timetable: Timetable, now: int) -> Self:
         """Switch to ``timetable`` after ``now``, keeping the earlier runs that are still due."""
-        if self.external:  # an external timetable cannot be evaluated here
+        if self.external:  # only the other scheduler can evaluate the old timetable
             return evolve(self, timetable=timetable, next=timetable.after(now), external=False)
         # Never go back in time, even if this process's clock is behind.
         now = max(now, self.begun, *(end for _, end in self.former))
@@ -144,10 +159,11 @@ class State:
         return evolve(self, next=following, begun=time, former=former)
 
     def begin(self, now: int, process: str, missed: Missed, offered_since: int) -> Self:
-        """Start the pending attempt.  If ``missed`` skips the run, the result has no ``current``.
+        """Start the pending attempt, and return the new state.
 
-        ``offered_since`` is the earliest time at which any of the currently running processes
-        started to offer this schedule.
+        If the ``missed`` policy skips the run, the new state's ``current`` is None.
+        ``offered_since`` is the earliest time at which any of the running processes registered this
+        schedule.
         """
         if self.current is not None and self.is_snoozed:
             resumed = evolve(self.current, process=process, started=now)
@@ -175,7 +191,7 @@ class State:
         return evolve(self.begin(self.next, process, "all", 0), is_early=True)
 
     def take_back(self) -> Self:
-        """Undo an early claim whose job has not started."""
+        """Undo :meth:`begin_early` before the job has started."""
         assert self.current is not None
         return evolve(self, current=None, next=self.current.due, count=self.count - 1)
 
@@ -194,7 +210,10 @@ class State:
         return evolve(self.postpone(), snoozes=self.snoozes + 1)
 
     def postpone(self) -> Self:
-        """Restart the attempt later. 0.4 processes see this as an interruption, and also retry."""
+        """Mark the current attempt to be started again later.
+
+        Processes of release 0.4 take this for an interrupted attempt, so they also start it again.
+        """
         return evolve(self, is_early=False, is_snoozed=True)
 
     def _unused(self, time: int) -> int:
@@ -215,19 +234,26 @@ class State:
 class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     """A schedule's crash counter and backoff.
 
-    This is stored in a separate key, because 0.3 processes erase unknown fields when they rewrite
-    the state.  The key exists from the first crash until an attempt returns or raises.
+    These fields have their own key instead of being part of :class:`State`, because processes of
+    release 0.3 erase unknown fields when they rewrite the state.  The key exists from the first
+    crash until an attempt returns or raises.
     """
 
     count: int
-    """``State.count`` at the time of writing.  A mismatch means a 0.3 process ran the job since."""
+    """The value of ``State.count`` when this record was written.
+
+    If the two differ, the record is stale: a process of release 0.3 has run the job since.
+    """
     crashes: int = 0
     """The number of consecutive crashes."""
     not_before: int = 0
     is_over: bool = False
     """Whether the end of the latest attempt has already been recorded."""
     is_alone: bool = False
-    """Whether the client is running no other job.  Stored only if a crash could give up the run."""
+    """Whether the process is running no other job, so that a crash can be blamed on this one.
+
+    It is set only if a crash of this attempt could cause the run to be given up.
+    """
 
     @classmethod
     def of(cls, state: State, value: str | bytes | None) -> Self:
@@ -242,14 +268,14 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Offer(msgspec.Struct, array_like=True, gc=False):
-    """A process's offer to run a schedule: its timetable's digest, and when the offer began."""
+    """A process's registration for a schedule: its timetable's digest, and when it registered."""
 
     digest: str
     since: int
 
 
 class WorkerInfo(msgspec.Struct, omit_defaults=True):
-    """A process that runs schedules, with its offers by schedule name."""
+    """A process that runs schedules, and the schedules that it has registered, by name."""
 
     process: str
     schedules: dict[str, Offer]
@@ -272,10 +298,10 @@ def encode(value: State | Attempt | Crashes | WorkerInfo) -> str:
 
 
 def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
-    """Return a sortable measure of progress for a state or history key; None for other keys.
+    """Return a tuple that shows how far a schedule had advanced when ``value`` was written.
 
-    A value must never overwrite one with greater progress, or finished runs would be executed
-    again.
+    Return None unless ``key`` is a state key or a history key.  A value must never overwrite a
+    value with a greater tuple, or finished runs would be executed again.
     """
     if key.startswith(HISTORY) and (attempt := decode(Attempt, value)):
         return (attempt.started,)

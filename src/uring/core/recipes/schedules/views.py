@@ -13,7 +13,7 @@ from uring.core.recipes.schedules.keys import CRASHES, RUN, STATE, WORKER
 from uring.core.recipes.schedules.state import Attempt, Crashes, State, WorkerInfo
 
 OVERDUE_SECONDS = 10
-"""How late a run must be, without having started, to be reported as overdue."""
+"""A run is reported as overdue if it has not started this many seconds after it was due."""
 
 
 def view_all(live: Iterable[tuple[bytes, bytes]], now: float) -> list[dict[str, Any]]:
