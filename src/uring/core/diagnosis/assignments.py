@@ -14,7 +14,8 @@ def check_assignments(
     sets: Iterable[Mapping[str, Any]], partitions: Iterable[Mapping[str, Any]]
 ) -> Iterator[Finding]:
     """Yield findings based on the responses of GET /assignments and GET /partitions."""
-    # Once a worker has created a set's partitions, the partition checks report missing workers.
+    # Report a missing worker here only for sets whose partitions do not exist yet.  For the other
+    # sets, the partition checks report it.
     started = {each["name"] for each in partitions}
     for each in sets:
         name = each["name"]

@@ -22,7 +22,10 @@ def check_certificates(view: ClusterView) -> Iterator[Finding | None]:
 
 
 def _expiring(subject: str, report: Mapping[str, Any]) -> Finding | None:
-    """Check for expiry by the node's own clock.  A wrong clock is reported separately."""
+    """Return a finding if a certificate in a member's ``report`` has expired or expires soon.
+
+    The node's own clock is used for this check.  If that clock is wrong, another check reports it.
+    """
     now = float(report.get("wall_time") or 0.0) + float(report.get("age") or 0.0)
     ends = sorted(
         (end, file)

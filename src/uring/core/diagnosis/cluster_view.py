@@ -38,9 +38,12 @@ class Outcome(StrEnum):
 
 
 PROBLEM_SECONDS = 5.0
-"""The age above which a peer connection problem is ignored.  Nodes reconnect every two seconds."""
+"""Peer connection problems older than this are ignored.
+
+Nodes reconnect every two seconds, so a problem that persists is always more recent.
+"""
 STALE_SECONDS = 3.0
-"""The age above which a member's report is stale.  Members report once a second."""
+"""A member's status report is stale if it is older than this.  Members report once a second."""
 NEVER = 1e9
 """The placeholder age, in seconds, of a report that was never received."""
 
@@ -76,9 +79,9 @@ class ProbeResult:
     nodes: tuple[Mapping[str, Any], ...] = ()
     """The response of GET /cluster."""
     clock: tuple[float, float] | None = None
-    """The offset of the node's wall clock from ours, and the margin of error, in seconds."""
+    """How far the node's wall clock is ahead of ours, and the margin of error, in seconds."""
     read_error: str | None = None
-    """The error from a test linearizable read: empty on success, None if not attempted."""
+    """The error message from a trial linearizable read; "" on success, None if not attempted."""
     writes_ms: tuple[float, ...] = ()
     """The durations of synced test writes to the node's disk, in milliseconds."""
     write_error: str = ""
@@ -93,7 +96,7 @@ class ProbeResult:
     processes: tuple[ProcessProblems, ...] = ()
     """The problems that client processes have published."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
-    """The ring's workers, from GET /mring/handoff."""
+    """The workers of the hash ring, from GET /mring/handoff."""
     checks: tuple[str, ...] = ()
     """The failed checks of GET /readyz, which needs no token."""
 
@@ -111,7 +114,7 @@ class ProbeResult:
 
     @property
     def scheme(self) -> str:
-        """The scheme to put before endpoints of this node's cluster: "https://" or ""."""
+        """The URL scheme for endpoints in this node's cluster: "https://", or "" without TLS."""
         return SECURE if self.address.startswith(SECURE) else ""
 
     @property
@@ -171,7 +174,7 @@ class MemberView:
     probe: ProbeResult | None = None
     """The result of probing the member's address."""
     answer: ProbeResult | None = None
-    """Like ``probe``, but set only if this member responded, not another node at its address."""
+    """The probe result if this member responded; None if nothing or a different node did."""
     stopped: Process | None = None
     """The member's process, if it is on this machine and suspended (for example by SIGSTOP)."""
 
@@ -190,14 +193,17 @@ class MemberView:
 
     @property
     def answers(self) -> bool:
-        """Whether the member responds to us or, if we cannot reach it, to other nodes."""
+        """Whether the member responds to requests.
+
+        If we cannot connect to the member, the reports of other nodes decide.
+        """
         return self.outcome == Outcome.UNAUTHORIZED or (
             self.is_alive and self.outcome != Outcome.SILENT
         )
 
     @property
     def is_gone(self) -> bool:
-        """Whether nothing listens at the member's address, as opposed to it being slow."""
+        """Whether the member is definitely down: nothing listens at its address."""
         return not self.is_alive and self.outcome == Outcome.REFUSED
 
     @property
@@ -318,13 +324,16 @@ class Cluster:
 class ClusterView:
     results: list[ProbeResult]
     by_node: bool = False
-    """True if this is one node's own view; False if the doctor has probed every node."""
+    """True if a node built this view from its own data; False if ``uring doctor`` built it."""
     earlier: ClusterView | None = None
     """A view taken a moment earlier, for measuring progress."""
     process: Callable[[str], Process | None] = lambda address: None
     """A function that returns the local process listening at an address, if any."""
     clusters: list[Cluster] = field(init=False)
-    """The clusters found, starting with the one that has the most operator-supplied addresses."""
+    """The clusters found.
+
+    They are sorted by how many of their addresses the operator supplied, highest number first.
+    """
 
     def __attrs_post_init__(self) -> None:
         groups: dict[str, list[ProbeResult]] = {}
@@ -340,7 +349,10 @@ class ClusterView:
 
     @property
     def named(self) -> list[Cluster]:
-        """The clusters that the operator supplied an address of, or all if there are none."""
+        """The clusters that contain an address supplied by the operator.
+
+        If there is no such cluster, all clusters are returned.
+        """
         found = [c for c in self.clusters if any(result.named for result in c.results)]
         return found or self.clusters
 

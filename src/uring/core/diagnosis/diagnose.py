@@ -29,7 +29,7 @@ from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0
-"""The largest clock skew that is not reported.  Certificates and logs rely on the clock."""
+"""Clock skew above this is reported, because certificates and logs depend on the wall clock."""
 HERE = "this machine"
 
 _CONNECTION_ERRORS = {
@@ -52,8 +52,8 @@ def diagnose(view: ClusterView) -> list[Finding]:
         wiped = refused.wiped.get(cluster.id, set())
         diverged = check_divergence(cluster)
         found += diverged.values()
-        # Skip the quorum check if logs have diverged.  Its advice would pick the disk to recover
-        # from by log length alone, which may be the wrong disk.
+        # Skip the quorum check if Raft logs have diverged.  That check recommends recovering from
+        # the node with the longest log, which could then be the node with the wrong disk.
         if not diverged:
             found.append(check_quorum(cluster, wiped))
         for member in cluster.members.values():
@@ -70,7 +70,8 @@ def diagnose_from_node(
     ``scheme`` is "https://" if clients connect to the node with TLS.  This function does not block.
     """
     own = next((node for node in nodes if node.get("id") == status.get("id")), {})
-    # A node that has applied nothing is still being added, and has not been removed.
+    # A non-member that has applied no log entries is still being added, so don't report it as
+    # removed.
     has_state = status.get("applied_index", 0) > 0
     if status.get("role") == "NonMember" and status.get("cluster") and has_state:
         return [_removed(status, str(own.get("address", "")), scheme)]
@@ -91,7 +92,10 @@ def diagnose_from_node(
 
 
 def _removed(status: Mapping[str, Any], address: str, scheme: str) -> Finding:
-    """Return the finding for a removed node, whose view of the other members is out of date."""
+    """Return the finding for a node that was removed from its cluster.
+
+    No other checks run on such a node, because its view of the members is out of date.
+    """
     node_id = status["id"]
     members = ",".join(scheme + each for each in status["ask"])
     purpose = "only if it should rejoin; otherwise stop it"
@@ -140,7 +144,10 @@ def _reports_certificates(view: ClusterView, result: ProbeResult) -> bool:
 
 
 def _unanswered(view: ClusterView, result: ProbeResult) -> Iterator[Finding]:
-    """Report an unresponsive address, unless it belongs to a member that is reported as down."""
+    """Report an address that did not respond.
+
+    If the address belongs to a member that is down, the member checks report it instead.
+    """
     where = plain(result.address)
     process = view.process(where)
     member = view.member_at(result)
@@ -212,9 +219,10 @@ def _tls_advice(result: ProbeResult) -> str:
 
 
 def _several_clusters(view: ClusterView, founders: set[str]) -> Finding | None:
-    """Report if the operator's endpoints belong to more than one cluster.
+    """Return a finding if the operator's endpoints belong to more than one cluster.
 
-    The addresses in ``founders`` are ignored, because they are already reported as wiped members.
+    ``founders`` holds the addresses of members that lost their data and bootstrapped a new cluster.
+    They are ignored here, because they already have their own finding.
     """
     belongs: dict[str, list[str]] = {}
     for result in view.results:
@@ -240,7 +248,7 @@ def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
 
     For a member that was not probed, the offset is estimated from other nodes' reports.
     """
-    # A node's own clock is already part of its view, so don't add it a second time.
+    # Add this machine's clock, unless we are a node: then it is among the results below.
     found = {} if view.by_node else {HERE: (0.0, 0.0)}
     for result in view.results:
         if result.clock is not None:
@@ -257,8 +265,9 @@ def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
 
 def _check_clocks(view: ClusterView) -> Iterator[Finding]:
     found = clocks(view)
-    # With only two clocks, a median cannot tell which is wrong.  Blame the node's clock, because
-    # that is the one that an operator would adjust.
+    # Each clock is normally compared with the median.  With only two clocks, the median cannot show
+    # which one is wrong, so use this machine's clock as the reference.  The finding is then about
+    # the other clock, which is the one that an operator would adjust.
     middle = 0.0 if len(found) == 2 else median([offset for offset, _ in found.values()])
     for name, (offset, uncertainty) in found.items():
         ahead = offset - middle

@@ -15,14 +15,20 @@ from uring.core.diagnosis.findings import (
 )
 
 SLOW_MS = 25.0
-"""The median latency of synced writes above which a disk slows down the whole cluster."""
+"""A disk is reported as slow if the median latency of synced writes reaches this value.
+
+Such a disk slows down the whole cluster.
+"""
 SLOW_MEAN_MS = 100.0
-"""The mean latency of recent log writes that counts as slow even if test writes are fast."""
+"""A disk is also reported as slow if its recent Raft log writes took this long on average.
+
+This applies even if the test writes were fast.
+"""
 MIB = 2**20
 FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05
 FREE_ENOUGH = 2**30
-"""The amount of free space, in bytes, that is enough however large the disk is."""
+"""With this many free bytes, a disk does not need to have ``FREE_SHARE`` of its size free."""
 
 
 def check_space(member: MemberView) -> Finding | None:

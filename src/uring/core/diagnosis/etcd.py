@@ -25,7 +25,7 @@ def check_etcd(results: Sequence[ProbeResult]) -> Iterator[Finding]:
 
 
 def check_etcd_without_token(failed: Mapping[str, str]) -> Iterator[Finding]:
-    """Yield findings about etcd, given the failed checks of GET /readyz by name."""
+    """Yield findings about etcd.  ``failed`` has the failed checks of GET /readyz, by name."""
     if "disk" in failed:
         yield _no_space(failed["disk"].partition(": ")[2])
     if "alarms" in failed:

@@ -71,7 +71,10 @@ def _lines(lines: Iterable[str]) -> tuple[str, ...]:
 
 @frozen
 class Finding:
-    """One problem, with its evidence and suggested next commands.  Empty lines are dropped."""
+    """One problem, with its evidence and the commands to run next.
+
+    Empty strings in ``evidence`` and ``next`` are dropped.
+    """
 
     kind: Kind
     subject: str
@@ -139,7 +142,7 @@ def start_again(entry: Mapping[str, Any]) -> str:
 def curl(seen: ProbeResult, address: str, path: str) -> str:
     """Return a curl command for a health check, using the same scheme as the node ``seen``.
 
-    Health checks send no secret, so it is safe to skip certificate verification.
+    The command skips certificate verification, which is safe because it sends no secret.
     """
     url = shlex.quote(f"{seen.scheme or 'http://'}{address}/{path}")
     return f"curl -v{'k' if seen.scheme else ''} {url}"
@@ -173,7 +176,10 @@ def replace_member(cluster: Cluster, member: MemberView) -> list[str]:
 
 
 def last_resort(cluster: Cluster) -> str:
-    """Return advice for a permanently lost quorum.  The suggested command is only a dry run."""
+    """Return advice for a cluster that has lost its quorum for good.
+
+    The recovery command that it suggests is only a dry run.
+    """
     contact = cluster.contact
     data_dir = shlex.quote(str(contact.status.get("data_dir") or "DIR"))
     return (

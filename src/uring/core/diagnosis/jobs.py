@@ -17,7 +17,10 @@ _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their proc
 
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
-    """Yield findings from a response of GET /schedules, in which 0.3 nodes omit some fields."""
+    """Yield findings from a response of GET /schedules.
+
+    Nodes of release 0.3 omit some of the response's fields.
+    """
     for each in schedules:
         if each["overdue"] and not (each.get("crashing") and each["running"]):
             yield _overdue_schedule(each)
@@ -153,7 +156,10 @@ def _paused_set(found: Mapping[str, Any]) -> Finding:
 
 
 def _prospects(found: Mapping[str, Any]) -> str:
-    """Summarise how many failed timers are retrying or given up.  Nodes before 0.6 omit this."""
+    """Return a suffix such as " (2 retrying, 1 given up)" for a set's failed timers.
+
+    The suffix is empty for nodes before 0.6, which do not report these counts.
+    """
     counts = {"retrying": found.get("retrying"), GIVEN_UP: found.get("given_up")}
     parts = [f"{count} {status}" for status, count in counts.items() if count]
     return f" ({', '.join(parts)})" if parts else ""

@@ -23,11 +23,17 @@ from uring.core.diagnosis.findings import (
 )
 
 BEHIND_MAX = 10_000
-"""The lag, in log entries, above which a member will not serve its clients well any time soon."""
+"""A member that is more than this many log entries behind is always reported as lagging.
+
+It will not catch up soon enough to serve its clients well.
+"""
 
 
 def check_quorum(cluster: Cluster, wiped: set[int]) -> Finding | None:
-    """Report why the cluster cannot serve requests.  ``wiped`` has the members that lost data."""
+    """Return a finding that explains why the cluster cannot serve requests, or None if it can.
+
+    ``wiped`` holds the IDs of the members that have lost their data.
+    """
     if not cluster.voters or cluster.serves:
         return None
     voters = cluster.voters
@@ -114,8 +120,9 @@ def _down(cluster: Cluster, member: MemberView) -> Finding | None:
 def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding | None:
     """Report a member that lags behind the cluster.
 
-    In a busy cluster, every member trails the current commit index.  A member is therefore compared
-    with the commit index of a moment ago, unless it is more than ``BEHIND_MAX`` entries behind.
+    In a busy cluster, every member trails the current commit index slightly.  A member is therefore
+    reported only if it has not even reached the commit index of a moment ago, or if it is more than
+    ``BEHIND_MAX`` entries behind.
     """
     behind = cluster.entries_behind(member)
     before = view.earlier.cluster(cluster.id) if view.earlier is not None else None
@@ -135,7 +142,7 @@ def _behind(view: ClusterView, cluster: Cluster, member: MemberView) -> Finding 
 
 
 def _isolated(cluster: Cluster, member: MemberView) -> Finding | None:
-    """Report a running member that is cut off, and so will fall behind with the next write."""
+    """Report a running member that the others cannot reach, even if it is not lagging yet."""
     if not cluster.has_quorum or not _is_isolated(cluster, member):
         return None
     text = "it is running, but the others cannot reach it"

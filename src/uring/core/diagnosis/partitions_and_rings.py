@@ -15,7 +15,7 @@ from uring.core.recipes.assignments import PARTITIONS_PREFIX
 from uring.core.recipes.partitions import COUNT_MAX, count_in
 
 STOP_SECONDS = 10.0
-"""How long work may keep running after it was told to stop before this is reported."""
+"""A worker is reported if it still runs a partition this long after it was told to stop."""
 SHOWN_MAX = 10
 _WHY_IDLE = {
     "not_begun": "has not begun them: its event loop is blocked, or it receives no updates",

@@ -87,7 +87,7 @@ class Machine:
 
     def _owner(self, inode: str) -> Process | None:
         """Return the process that has the socket with this inode open."""
-        # Glob skips other users' unreadable directories.
+        # iglob() silently skips the directories of other users, which we cannot read.
         for handle in iglob(f"{self.proc}/[0-9]*/fd/*"):
             with suppress(OSError):
                 if os.readlink(handle) == f"socket:[{inode}]":

@@ -21,19 +21,19 @@ from uring.core.diagnosis.cluster_view import (
 from uring.core.diagnosis.findings import RENEW, Finding, Kind, replace_member
 
 _NOT_TRUSTED = frozenset({"secret", "certificate", "tls", "version"})
-"""The codes of peer problems that mean that two nodes do not trust each other."""
+"""The peer problem codes that indicate that two nodes do not trust each other."""
 
 
 @define
 class RefusedNodes:
-    """Combines the rejected connections that all nodes report into findings."""
+    """Builds findings from the rejected peer connections that the nodes report."""
 
     view: ClusterView
     findings: list[Finding] = field(factory=list, init=False)
     wiped: dict[str, set[int]] = field(factory=dict, init=False)
     """The IDs of the members that have lost their data, by cluster ID."""
     founders: set[str] = field(factory=set, init=False)
-    """The addresses of wiped members that have bootstrapped a new cluster of their own."""
+    """The addresses of members that lost their data and then bootstrapped a new cluster."""
 
     def __attrs_post_init__(self) -> None:
         for cluster in self.view.clusters:
@@ -148,7 +148,10 @@ class RefusedNodes:
         self._add(Kind.WRONG_CLUSTER, f"{first} and {second}", text, [evidence], advice)
 
     def _id_or_trust(self, result: ProbeResult, problem: PeerProblem) -> bool:
-        """Report duplicate node IDs or a lack of trust.  Return whether it was either."""
+        """Report ``problem`` if it is a duplicate node ID or a lack of trust between two nodes.
+
+        Return whether it was reported.
+        """
         if problem.code == "id":
             self._add(
                 Kind.ID_TAKEN,
