@@ -12,7 +12,7 @@ from uring.utils.inputs.files import expand
 T = TypeVar("T")
 
 EXPIRY_WARNING_DAYS = 14
-"""How many days before a certificate expires the log, the doctor and the alert rules warn."""
+"""Logs, ``uring doctor`` and alert rules warn this many days before a certificate expires."""
 
 
 def file_versions(*files: str | None) -> list[object]:
@@ -31,8 +31,8 @@ def file_versions(*files: str | None) -> list[object]:
 class Renewable(Generic[T]):
     """Caches the result of ``load``, and reloads it when one of the files changes.
 
-    A ValueError from the first load is raised.  If a reload fails, the previous result stays in
-    use, because a certificate and its key are not replaced at the same instant.
+    If the first load raises ValueError, the error propagates.  If a reload does, the previous
+    result stays in use, because a new certificate may be in place while its key is not yet.
     """
 
     def __init__(self, load: Callable[[], T], *files: str | None) -> None:

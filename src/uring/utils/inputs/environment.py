@@ -22,7 +22,7 @@ def unquote(text: str) -> str:
 
 
 def clean(value: str) -> str:
-    """Unquote a variable's value, unless the raw value is a path that holds data.
+    """Strip quotes and whitespace from a variable's value, unless it is the path of existing data.
 
     Releases up to 0.4 used the raw value, and so created directories with quotes in their names.
     Unquoting such a path would make the node start empty, ignoring its existing data.

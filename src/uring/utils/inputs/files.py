@@ -22,7 +22,7 @@ SECRET_BYTES_MAX = 16 << 10
 BYTE_ORDER_MARK = "\ufeff"
 _CHUNK_BYTES = 64 << 10
 _MARKS = (
-    # Check UTF-32 before UTF-16, because the UTF-16-LE mark is a prefix of this one.
+    # UTF-32 must come first, because its little-endian byte order mark begins with that of UTF-16.
     (codecs.BOM_UTF32_LE, "UTF-32-LE"),
     (codecs.BOM_UTF32_BE, "UTF-32-BE"),
     (codecs.BOM_UTF16_LE, "UTF-16-LE"),
@@ -55,11 +55,12 @@ class UnreadableError(InputError):
 def expand(path: PathName) -> str:
     """Expand a leading ``~`` in ``path`` to the home directory.
 
-    Releases up to 0.2 took ``~`` literally.  If the literal path holds data, it remains in use, and
-    the result begins with ``./~``.
+    Releases up to 0.2 did not expand ``~``, so they may have stored data in a directory that is
+    literally named ``~``.  If the unexpanded path holds data, it is returned as ``./~...``.
     """
     name = os.fspath(path)
-    # Even in an ASCII locale, a path read from a file can contain non-ASCII characters.
+    # A path from a configuration file can contain non-ASCII characters even in an ASCII locale.
+    # Encode them as UTF-8, so that the file can be opened.
     if sys.getfilesystemencoding() == "ascii":
         name = os.fsdecode(name.encode("utf-8", "surrogateescape"))
     if not name.startswith("~"):
@@ -79,7 +80,7 @@ def holds_data(path: str) -> bool:
 
 
 def read_limited(stream: IO[bytes], name: str, limit: int) -> bytes:
-    """Read the rest of ``stream``.  Raises InputError as soon as it exceeds ``limit`` bytes."""
+    """Read the rest of ``stream``.  Raises InputError once more than ``limit`` bytes are read."""
     data = bytearray()
     while chunk := _read(stream, name, min(_CHUNK_BYTES, limit + 1 - len(data))):
         data += chunk
@@ -100,14 +101,14 @@ def open_file(path: PathName, name: str | None = None) -> IO[bytes]:
 
 
 def read_bytes(path: PathName, name: str | None = None, limit: int = FILE_BYTES_MAX) -> bytes:
-    """Return a file's raw contents.  Raises InputError."""
+    """Return a file's raw contents.  Raises InputError if it is unreadable or too large."""
     name = os.fspath(path) if name is None else name
     with open_file(path, name) as file:
         return read_limited(file, name, limit)
 
 
 def read_text(path: PathName, name: str | None = None, limit: int = FILE_BYTES_MAX) -> str:
-    """Return a file's decoded text.  Raises InputError."""
+    """Return a file's text.  Raises InputError if it is unreadable, too large or not text."""
     name = os.fspath(path) if name is None else name
     return decode(read_bytes(path, name, limit), name)
 
@@ -115,8 +116,9 @@ def read_text(path: PathName, name: str | None = None, limit: int = FILE_BYTES_M
 def read_secret(path: PathName, name: str) -> str:
     """Read a token or password from a file, stripping leading and trailing newlines.
 
-    Error messages show only ``name``, such as "--token-file", because the user may have passed the
-    secret itself instead of a path.  Spaces are kept, because they can be part of a password.
+    Spaces are kept, because they can be part of a password.  Error messages show ``name``, such as
+    "--token-file", instead of ``path``, because the user may have passed the secret itself as the
+    path.
     """
     try:
         return read_text(path, name, SECRET_BYTES_MAX).strip("\n")
@@ -126,7 +128,7 @@ def read_secret(path: PathName, name: str) -> str:
 
 
 def read_pem(path: PathName) -> bytes:
-    """Return a PEM file's contents, normalised to plain ASCII.  Raises InputError."""
+    """Return a PEM file's contents as plain ASCII.  Raises InputError if it cannot be read."""
     return _clean_pem(read_bytes(path))
 
 
@@ -161,7 +163,7 @@ def _clean_pem(data: bytes) -> bytes:
 
 
 def decode(data: bytes, name: str) -> str:
-    """Decode ``data``, detecting its encoding.  Raises InputError."""
+    """Decode ``data``, detecting its encoding.  Raises InputError for invalid bytes."""
     return "".join(text_chunks(io.BytesIO(data), name))
 
 

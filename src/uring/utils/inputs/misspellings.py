@@ -18,20 +18,23 @@ _OF_NODES = """
     PEER_CA PEER_CERT PEER_KEY PEER_SECRET PEER_SECRET_FILE QUOTA_MB REQUEST_TIMEOUT_MS RING_SIZE
     SNAPSHOT_BYTES SNAPSHOT_ENTRIES TRAILING_ENTRIES
 """
-"""The node's options, duplicated here because importing them would slow down the CLI's startup."""
+"""The variables that correspond to the node's options.
+
+They are listed here because importing the options would slow down the command line's startup.
+"""
 _FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS RUN_ID TESTING WITNESS"
 """Variables that test fixtures and commands such as ``uring lock`` set for subprocesses."""
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
 )
-"""All known variables, of both nodes and clients, which often share an environment."""
+"""All known variables.  Node and client variables are combined, as they are often set together."""
 _OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
 """Variables that Kubernetes sets in every pod if a service's name begins with "uring"."""
 _MISTAKEN_FOR = {"URING_CONFIG": "URING_SETTINGS"} | {
     PREFIX + name: "URING_ENDPOINTS"
     for name in ("ADVERTISE", "ENDPOINT", "ENGINE", "ETCD", "HTTP", "PEER", "PEERS")
 }
-"""Maps node variables that users may mistake for client settings to the variable they need."""
+"""Maps each node variable that users may mistake for a client setting to the correct variable."""
 _SHOWN_MAX = 60
 
 
@@ -49,7 +52,7 @@ def unknown_variables(names: Iterable[str]) -> dict[str, str]:
 def mistaken_variables(names: Collection[str]) -> list[str]:
     """Return a warning for each node variable that was probably meant to configure a client.
 
-    This is for clients whose endpoints were set by neither an argument nor a variable.
+    Call this function only if neither an argument nor a variable has set the client's endpoints.
     """
     return [
         f"{name} configures a node, and clients ignore it; to choose a cluster, set {meant}"

@@ -11,7 +11,10 @@ from uring.utils.inputs.files import InputError, PathName, expand, place_after, 
 
 TOML_BYTES_MAX = 1 << 20
 FOLDER = "${config_dir}"
-"""A placeholder at the start of a path for the file's own directory, so that it can be moved."""
+"""At the start of a path, this placeholder stands for the directory that contains the TOML file.
+
+Such paths stay valid when the directory is moved.
+"""
 _PLACE = re.compile(r"(?s)(.*) \(at (?:line (\d+), column (\d+)|end of document)\)")
 _HINTS = (
     (re.compile("[\u2018\u2019\u201c-\u201e]"), 'use straight quotes, such as "text"'),
@@ -24,7 +27,10 @@ _HINTS = (
 
 
 class TomlFile:
-    """A parsed TOML file.  Floats are kept as strings, exactly as written.  Raises InputError."""
+    """A parsed TOML file.  Floats are kept as strings, exactly as written.
+
+    The constructor raises InputError if the file cannot be read or is not valid TOML.
+    """
 
     def __init__(self, path: PathName) -> None:
         self.name = os.fspath(path)
@@ -32,8 +38,8 @@ class TomlFile:
         self._lines = text.split("\n")
         try:
             self.content: dict[str, Any] = tomllib.loads(text, parse_float=str)
-            # Str() raises ValueError for an integer with thousands of digits.  Trigger that here,
-            # rather than later while formatting an error message.
+            # Converting an integer with thousands of digits to a string raises ValueError.  Trigger
+            # that error here, rather than later while formatting an error message.
             str(self.content)
         except tomllib.TOMLDecodeError as problem:
             raise self._syntax_error(str(problem), text) from None

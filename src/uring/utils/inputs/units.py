@@ -25,7 +25,10 @@ _BYTES = _table(
     *((1000**power, f"{each}b") for power, each in enumerate("kmgt", 1)),
 )
 _TERM = r"([0-9][0-9_]*(?:\.[0-9]*)?|\.[0-9]+)\s*([A-Za-z]+)\s*"
-"""A number and its unit.  Not precompiled, as most programs that import the client never use it."""
+"""The pattern for a number and its unit.
+
+It is not precompiled, because most programs that import the client never use it.
+"""
 _CHARACTERS_MAX = 64
 
 

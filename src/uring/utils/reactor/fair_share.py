@@ -15,9 +15,12 @@ from typing import Any
 from attrs import define, field
 
 ITERATION_SECONDS = 0.01
-"""The time budget for all clients in one reactor iteration: a tenth of the heartbeat interval."""
+"""The time budget for all clients in one reactor iteration.
+
+It is a tenth of Raft's heartbeat interval, so that heartbeats are not delayed noticeably.
+"""
 WAITING_SECONDS = ITERATION_SECONDS / 2
-"""The part of the budget for clients that are queued.  The rest is left for new requests."""
+"""The part of the time budget that queued clients may use.  The rest is left for new requests."""
 SLICE_SECONDS = 0.001
 """One client's time slice while others are waiting, enough for about 30 small requests."""
 
@@ -38,9 +41,9 @@ class FairShare:
     _end: float = field(default=0.0, init=False)
     """The time at which the current client's slice ends."""
     _new: deque[Callable[[], None]] = field(factory=deque, init=False)
-    """Callbacks of the clients that are waiting for their first slice."""
+    """The callbacks of the clients that are waiting for their first time slice."""
     _waiting: deque[Callable[[], None]] = field(factory=deque, init=False)
-    """Callbacks of the clients that have used up a slice and are waiting for another."""
+    """The callbacks of the clients that have used up a time slice and are waiting for another."""
     _is_called: bool = field(default=False, init=False)
 
     def enter(self) -> bool:
@@ -62,8 +65,8 @@ class FairShare:
         self._depth -= 1
         if not self._depth:
             self._spent += self._clock.seconds() - self._began
-            # Schedule a reset only once half of the budget is spent.  Until then, the times of
-            # short iterations just accumulate, which saves a delayed call in each of them.
+            # Schedule a reset of the time budget only once half of it is spent.  This saves a
+            # delayed call in every short reactor iteration, whose times simply add up until then.
             if self._spent >= ITERATION_SECONDS / 2:
                 self._schedule()
 
@@ -73,7 +76,10 @@ class FairShare:
         return bool(self._clock.seconds() >= self._end)
 
     def later(self, go_on: Callable[[], None], is_new: bool) -> None:
-        """Queue ``go_on`` to be called for the client's first slice (``is_new``) or next slice."""
+        """Queue ``go_on`` to be called when the client gets a time slice.
+
+        ``is_new`` is true if the client has not had a slice yet, which puts it ahead of the others.
+        """
         (self._new if is_new else self._waiting).append(go_on)
         self._schedule()
 
@@ -89,8 +95,8 @@ class FairShare:
         try:
             for queue in (self._new, self._waiting):
                 for _ in range(len(queue)):  # clients that need more time are appended again
-                    # Serve at least one client per queue, so that new clients cannot starve the
-                    # others.
+                    # Check the budget only after the call, so that each queue serves at least one
+                    # client.  Otherwise new clients could starve those in the second queue.
                     queue.popleft()()
                     if self._spent >= WAITING_SECONDS:
                         break

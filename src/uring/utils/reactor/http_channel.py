@@ -8,7 +8,7 @@ from twisted.web.http import HTTPChannel
 class ExtensibleChannel(HTTPChannel):
     @property
     def is_handling_request(self) -> bool:
-        """Whether a request awaits its response.  Stays true after the final response."""
+        """Whether a request is being handled.  Stays true after a connection's last response."""
         return self._handlingRequest
 
     @property

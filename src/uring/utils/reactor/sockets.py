@@ -21,7 +21,8 @@ def write_now(transport: Any, data: bytes) -> None:
     Twisted's buffer as usual, as does all data for transports other than plain TCP.
     """
     if (
-        # Check the type, because wrappers such as TLS forward attributes to the real connection.
+        # Check the type, because a wrapper such as TLS also exposes the attributes below, by
+        # forwarding them to the underlying connection.
         isinstance(transport, Connection)
         and not transport.TLS  # writing directly would bypass encryption
         and transport.dataBuffer == b""

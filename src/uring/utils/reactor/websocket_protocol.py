@@ -6,7 +6,11 @@ from autobahn.twisted.websocket import WebSocketServerProtocol
 
 
 class ExtensibleProtocol(WebSocketServerProtocol):  # type: ignore[misc]
-    """Sends all data to ``dataReceived``; pass what you do not handle to ``parse_frames``."""
+    """A WebSocket protocol that lets a subclass see incoming data before autobahn parses it.
+
+    All data arrives in ``dataReceived``.  The subclass passes any data that it does not handle
+    itself to ``parse_frames``.
+    """
 
     def parse_frames(self, data: bytes) -> None:
         super()._dataReceived(data)
@@ -19,7 +23,10 @@ class ExtensibleProtocol(WebSocketServerProtocol):  # type: ignore[misc]
         self._fail_connection(code, reason)
 
     def close_transport(self, abort: bool) -> None:
-        """Hook for closing the TCP connection.  Unless ``abort``, buffered data is sent first."""
+        """Close the TCP connection.  Subclasses can override this method.
+
+        Buffered data is sent first, unless ``abort`` is true.
+        """
         super()._closeConnection(abort)
 
     def _closeConnection(self, abort: bool = False) -> None:

@@ -21,13 +21,17 @@ from uring.utils.runtime.standard_log import StandardLog
 READ_BYTES = 1 << 16
 
 _tasks: set[asyncio.Future[Any]] = set()
-"""Strong references to running tasks. asyncio holds only weak ones, so they could be collected."""
+"""Strong references to the running tasks.
+
+asyncio keeps only weak references, so a task could otherwise be garbage collected while it runs.
+"""
 
 
 class _Protocol(asyncio.BufferedProtocol):
-    """Reads into a reused buffer.
+    """A protocol that reads into a reused buffer.
 
-    A plain Protocol allocates 256 KiB for each read, which costs three extra system calls.
+    A plain ``asyncio.Protocol`` allocates 256 KiB for each read, which costs three extra system
+    calls.
     """
 
     def __init__(self, receiver: Receiver) -> None:
@@ -43,7 +47,7 @@ class _Protocol(asyncio.BufferedProtocol):
 
 
 class _Stream:
-    """Wraps a transport to ignore writes after it has closed, for which uvloop would raise."""
+    """A transport wrapper that ignores writes after closing, where uvloop would raise an error."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
@@ -67,7 +71,10 @@ class _AsyncioNetwork(SocketNetwork):
 
 
 class _RealTimer:
-    """A thread-based timer, for when a test has frozen the clock but leases still expire."""
+    """A timer that runs in a thread, for use while a test has frozen the clock.
+
+    asyncio's own timers may not fire then, but leases still expire in real time.
+    """
 
     def __init__(self, seconds: float, function: Callable[[], object]) -> None:
         self._function = function
@@ -126,7 +133,8 @@ class AsyncioRuntime(Runtime):
         return sigterm.handled(partial(self.threadsafe(), stop))
 
     def current_loop(self) -> Hashable:
-        # Despite the underscore, this is documented.  It returns None if no loop is running.
+        # Despite its underscore, _get_running_loop() is documented.  It returns None if no loop is
+        # running.
         return asyncio._get_running_loop()
 
     def has_ended(self, loop: Any) -> bool:
@@ -137,7 +145,11 @@ class AsyncioRuntime(Runtime):
             _call_in(loop, lambda: self.spawn(work()))
 
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
-        """Use an async generator, which ``asyncio.run`` closes after all tasks finish."""
+        """Arrange for ``close()`` to be awaited when the loop shuts down.
+
+        ``close`` is called from the ``finally`` clause of an async generator, because
+        ``asyncio.run`` closes all such generators after the tasks have finished.
+        """
 
         async def lasting() -> AsyncIterator[None]:
             try:
@@ -153,7 +165,10 @@ class AsyncioRuntime(Runtime):
         return generator
 
     def shielded(self) -> AbstractContextManager[Any]:
-        """Shield from anyio's cancel scopes, which cancel the task on every loop iteration."""
+        """Return a context manager that shields the current task from anyio's cancel scopes.
+
+        A cancelled scope would otherwise cancel the task again on every loop iteration.
+        """
         anyio = sys.modules.get("anyio")
         return nullcontext() if anyio is None else anyio.CancelScope(shield=True)
 

@@ -59,7 +59,7 @@ class Future(Protocol[T]):
 
 
 class Holder(Protocol):
-    """The object passed to a user's function: a partition, a leadership or a schedule's run."""
+    """The object that a user's function receives: a partition, a leadership or a scheduled run."""
 
     async def _in_thread(self, function: Callable[[], T]) -> T: ...
 
@@ -191,7 +191,10 @@ class Task(Generic[T]):
 
 
 class Runtime(ABC):
-    """An event loop.  Only ``seconds`` and the function from ``threadsafe`` are thread-safe."""
+    """The abstract base class of the event loop adapters.
+
+    Only ``seconds`` and the function that ``threadsafe`` returns may be called from other threads.
+    """
 
     Cancelled: type[BaseException]
     log: Log
@@ -200,11 +203,11 @@ class Runtime(ABC):
     """Reads the machine's wall clock, which may be wrong and may jump."""
     random_bytes: Callable[[int], bytes] = staticmethod(os.urandom)
     has_one_loop = False
-    """Whether there is only one loop, so that any thread can call ``threadsafe`` itself."""
+    """True if the process has only one loop, so that :meth:`threadsafe` works in any thread."""
     has_processes = True
-    """Whether subprocesses such as the witness can be used; False with a simulated clock."""
+    """Whether the client may start helper subprocesses.  False if the clock is simulated."""
     has_blocking_work = False
-    """Whether user functions block, so that :meth:`call_work` must run them in a thread."""
+    """If True, :meth:`call_work` runs user functions in a thread, because they block."""
 
     @abstractmethod
     def call_later(self, seconds: float, function: Callable[[], object]) -> Cancellable: ...
@@ -226,18 +229,25 @@ class Runtime(ABC):
 
     @abstractmethod
     def add_reader(self, descriptor: int, read: Callable[[], None]) -> Callable[[], object]:
-        """Call ``read`` whenever ``descriptor`` is readable.  Return a function that stops this."""
+        """Call ``read`` whenever ``descriptor`` is readable.
+
+        Return a function that removes the reader.
+        """
 
     @abstractmethod
     def network(self, ca: str | None, certificate: tuple[str, str] | None = None) -> Network:
-        """Return a network that trusts the CAs in ``ca``, and uses the client ``certificate``."""
+        """Return a factory for connections with the given TLS settings.
+
+        ``ca`` is the file of trusted CAs.  ``certificate`` holds the paths of the client's
+        certificate and key.
+        """
 
     @abstractmethod
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
-        """Return a context manager that calls ``stop`` on SIGTERM, and delays exit until it ends.
+        """Return a context manager that calls ``stop`` on SIGTERM.
 
-        Enter it before a coroutine's first ``await``, while the coroutine is still running in the
-        caller's thread.
+        The process does not exit until the ``with`` block has finished.  Enter the block before a
+        coroutine's first ``await``, while the coroutine is still running in the caller's thread.
         """
 
     def uniform(self, low: float, high: float) -> float:
@@ -253,14 +263,19 @@ class Runtime(ABC):
         return False
 
     def run_in(self, loop: Hashable, work: Callable[[], Awaitable[None]]) -> None:
-        """Start ``work`` in ``loop``, from :meth:`current_loop`.  Can be called from any thread.
+        """Start ``work`` in ``loop``, which is a result of :meth:`current_loop`.
 
-        Only the blocking runtime waits for the work to finish.
+        Any thread may call this method.  Only the blocking client's runtime waits for the work to
+        finish.
         """
         self.threadsafe()(lambda: self.spawn(work()))
 
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
-        """Try to await ``close()`` when the loop shuts down or the result is garbage collected."""
+        """Arrange for ``close()`` to be awaited when the loop shuts down, if that is possible.
+
+        Keep a reference to the returned object, because ``close()`` may also be awaited when that
+        object is garbage collected.
+        """
         return None
 
     def shielded(self) -> AbstractContextManager[Any]:
@@ -268,15 +283,18 @@ class Runtime(ABC):
         return nullcontext()
 
     def interrupt_on(self, loss: Future[Any]) -> Callable[[], bool]:
-        """Cancel the current task when ``loss`` resolves, if the framework has tasks.
+        """Cancel the current task when the future ``loss`` resolves, if the framework has tasks.
 
-        Return a function that disarms this, and returns whether ``loss`` was the only reason for
-        the task's cancellation.
+        Return a function that stops watching ``loss``.  That function returns True if the task was
+        cancelled because of ``loss`` and for no other reason.
         """
         return lambda: False
 
     def is_cancelling(self) -> bool:
-        """Return whether the current task is being cancelled, and so must raise no other error."""
+        """Return whether the current task is being cancelled.
+
+        If so, the task must not replace the cancellation with another exception.
+        """
         return False
 
     def check_blocking(self, function: object) -> None:
@@ -352,8 +370,8 @@ class Runtime(ABC):
     ) -> None:
         """Call ``function`` in its own thread, and then call ``ended`` in the loop.
 
-        The number of threads is deliberately unlimited.  Work that queued for a free thread would
-        hold its lock without making progress.
+        The number of threads is deliberately unlimited.  With a bounded pool, a job could hold a
+        lock or a partition while it waits for a free thread, and make no progress.
         """
         in_loop = self.threadsafe()
         context = contextvars.copy_context()

@@ -46,11 +46,11 @@ class Connector(ABC):
 
     @abstractmethod
     async def _look_up(self, host: str, port: int) -> list[Address]:
-        """Return the addresses of a host.  Raises OSError or UnicodeError."""
+        """Return a host's addresses.  Raises OSError or UnicodeError if the lookup fails."""
 
     @abstractmethod
     async def _connect_tcp(self, address: Address, receiver: Receiver, timeout: float) -> Stream:
-        """Open a connection without TLS.  Raises OSError."""
+        """Open a connection without TLS.  Raises OSError if the connection fails."""
 
     def rotate(self) -> None:
         self._first += 1
@@ -58,7 +58,7 @@ class Connector(ABC):
     async def routes(self, endpoint: str, timeout: float) -> list[Route]:
         try:
             found = await self._runtime.timeout(timeout, self._look_up(*host_and_port(endpoint)))
-        except (OSError, UnicodeError) as error:  # UnicodeError: a name with an empty label
+        except (OSError, UnicodeError) as error:  # UnicodeError is for names like "a..b"
             raise unreachable(endpoint, error) from error
         if endpoint.startswith(SECURE) and self._contexts is None:
             from uring.utils.runtime.tls_contexts import renewable_context
@@ -140,7 +140,10 @@ class _Route(NamedTuple):
 
 
 class _Gate:
-    """A Receiver that buffers events until its connection has won the Happy Eyeballs race."""
+    """A Receiver that buffers a connection's events until :meth:`open` is called.
+
+    Several addresses are tried in parallel, and only the winning connection may deliver its events.
+    """
 
     def __init__(self) -> None:
         self._receiver: Receiver | None = None

@@ -75,7 +75,10 @@ def unreachable(endpoint: str, cause: BaseException) -> Unreachable:
 
 
 def most_informative(errors: Iterable[UringError]) -> UringError:
-    """Pick the error to report: prefer server responses, then TLS failures, then the latest."""
+    """Return the most useful of several errors.
+
+    An error from a server is preferred, then a TLS failure.  Among equals, the last error wins.
+    """
 
     def rank(error: UringError) -> tuple[bool, bool]:
         return not isinstance(error, Unreachable), isinstance(error, TlsFailed)
@@ -104,7 +107,8 @@ def etcd_unreachable(reasons: str) -> Unreachable:
 def is_about_etcd(error: Exception) -> bool:
     """Return whether ``error`` came from :func:`etcd_unreachable`.
 
-    This matches on the message, because a reply carries the distinction only as text.
+    The message is compared, because an error that was sent in a reply has nothing else that
+    distinguishes it from other Unreachable errors.
     """
     return isinstance(error, Unreachable) and str(error).startswith(_NO_MEMBER)
 
@@ -153,10 +157,10 @@ def standard_tls_failure(endpoint: str, cause: BaseException | None) -> TlsFaile
 
 
 def refused_certificate(endpoint: str, cause: BaseException | None) -> TlsFailed | None:
-    """Return the error if a request failed because the node rejected the client's certificate.
+    """Return a TlsFailed error if ``cause`` shows that the client's certificate was rejected.
 
-    With TLS 1.3, the client learns of the rejection only on its first read, after it has sent the
-    request.  The node has not seen the request.
+    With TLS 1.3, the client learns of the rejection only on its first read, so the failure looks
+    like a lost response.  In fact, the node has not seen the request.
     """
     found = standard_tls_failure(endpoint, cause)
     return found if isinstance(found, CertificateRefused) else None

@@ -16,10 +16,10 @@ DELAY_SECONDS = 0.25
 """The delay before the next attempt starts, as recommended by RFC 8305."""
 HEDGE_SECONDS_MAX = 2.0
 STEP_SECONDS = 0.05
-"""The step size in which delays are measured (see :class:`StepTimer`).
+"""The delays between attempts are counted in steps of this length (see :class:`StepTimer`).
 
-An overloaded process may simply not have read its responses yet, and further attempts would only
-add to its load.  Counting in steps stretches the delay when the event loop lags.
+This makes a delay longer when the event loop lags.  That is intended: an overloaded process may
+simply not have read its responses yet, and further attempts would only add to its load.
 """
 
 
@@ -34,9 +34,11 @@ async def race(
     """Return the first successful attempt's result, and cancel the other attempts.
 
     Each attempt starts when the previous one has raised Unavailable or has run for ``delay``
-    seconds.  Any other error ends the race, as does the failure of all attempts.  Until then,
-    ``repeat`` restarts each failed attempt after ``delay``.  If a losing attempt succeeds too, its
-    result is passed to ``discard``.
+    seconds.  Any other exception is raised immediately.  Once every attempt has failed, the most
+    informative error is raised.
+
+    If ``repeat`` is true, a failed attempt is restarted after ``delay`` while the race goes on.  If
+    a losing attempt succeeds too, its result is passed to ``discard``.
     """
     if len(attempts) == 1:
         return await attempts[0]()
@@ -76,9 +78,9 @@ async def hedge(
 ) -> T:
     """Await ``attempt()``, starting backup attempts while it hangs, and return the first result.
 
-    The first backup starts after ``delay`` seconds, and each later one replaces the previous
-    backup.  The delay doubles up to HEDGE_SECONDS_MAX.  If a backup raises Unavailable, the error
-    is ignored.
+    The first backup attempt starts after ``delay`` seconds.  Each further backup attempt cancels
+    the previous backup, and the delay between them doubles up to HEDGE_SECONDS_MAX.  If a backup
+    attempt raises Unavailable, the error is ignored.
     """
     running = _Attempts(runtime, discard)
     try:

@@ -47,7 +47,8 @@ class _Connection:
 
     def data_received(self, data: bytes) -> None:
         self._on_data()
-        # Data on an idle connection, such as a proxy's 408 before it closes, makes it unusable.
+        # An idle connection that receives data cannot be reused.  For example, a proxy may send a
+        # 408 response just before it closes the connection.
         if self.http.our_state is h11.IDLE:
             self.is_open = False
             self.stream.abort()
@@ -161,8 +162,8 @@ class HttpClient:
                 deadline = self._runtime.seconds() + seconds_left()
                 size = len(connection.http.trailing_data[0])
                 await connection.changed.wait(max(0.0, seconds_left()))
-                # Waking up this late means that the process was paused.  Read any response that
-                # arrived meanwhile before reporting a timeout.
+                # If the wait ended well after the deadline, this process was probably paused.  Wait
+                # briefly for a response that arrived meanwhile, before reporting a timeout.
                 if self._runtime.seconds() > deadline + READ_SECONDS:
                     await connection.changed.wait(READ_SECONDS)
                 is_silent = connection.is_open and size == len(connection.http.trailing_data[0])

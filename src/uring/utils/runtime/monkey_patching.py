@@ -10,7 +10,10 @@ from typing import Any
 
 
 def is_time_frozen() -> bool:
-    """Return whether ``time.monotonic`` is patched, in which case asyncio's timers may not fire."""
+    """Return whether a library such as freezegun has patched ``time.monotonic``.
+
+    In that case, asyncio's timers may never fire.
+    """
     return not isinstance(time.monotonic, BuiltinFunctionType)
 
 
@@ -36,7 +39,7 @@ def for_threads(module: ModuleType, name: str) -> Any:
 
 
 def new_selector() -> selectors.BaseSelector:
-    """Return a selector in which one thread can wait, while others register sockets."""
+    """Return a selector that one thread can wait on while other threads register sockets."""
     if not has_gevent_without_threads():
         return selectors.DefaultSelector()
     import select

@@ -8,7 +8,10 @@ from typing import NamedTuple, Protocol
 CONNECT_SECONDS = 3.0
 """The connection timeout.  It is needed because a powered-off machine never responds."""
 READ_SECONDS = 0.1
-"""The grace period in which a process that was paused reads the data that arrived meanwhile."""
+"""The extra time to wait for data after a timeout has expired while this process was paused.
+
+It lets the process read a response that arrived during the pause.
+"""
 
 
 class Stream(Protocol):
@@ -30,17 +33,20 @@ class Route(Protocol):
     """A way to open connections, either to one fixed address or to any address of a host."""
 
     async def connect(self, endpoint: str, receiver: Receiver, timeout: float) -> Stream:
-        """Open a connection, with TLS for https://.  Raises Unreachable."""
+        """Open a connection, with TLS for https://.  Raises Unreachable if that fails."""
 
 
 class Network(Route, Protocol):
     """Connects to an endpoint through the first of its addresses that accepts the connection."""
 
     async def routes(self, endpoint: str, timeout: float) -> Sequence[Route]:
-        """Resolve the host name, and return a route for each address.  Raises Unreachable."""
+        """Resolve the host name, and return a route for each address.
+
+        Raises Unreachable if the name cannot be resolved.
+        """
 
     def rotate(self) -> None:
-        """Make future connections try each host name's next address first."""
+        """Change which address is tried first when a host name resolves to several addresses."""
 
 
 class Response(NamedTuple):
@@ -54,7 +60,7 @@ class NoResponse(Exception):
 
 
 class Http(Protocol):
-    """Sends requests over persistent connections.  It never resends a request with side effects."""
+    """An HTTP client with persistent connections.  It never resends a request with side effects."""
 
     async def request(
         self,
@@ -69,8 +75,10 @@ class Http(Protocol):
         """Send a request and return its response within ``limit`` seconds.
 
         If ``write`` is given and the status is 200, the body is streamed to ``write``, and
-        ``limit`` applies to each chunk.  An exception from ``write`` aborts the request.  Raises
-        Unreachable or NoResponse.
+        ``limit`` applies to each chunk.  An exception from ``write`` aborts the request.
+
+        Raises Unreachable if no connection can be opened, and NoResponse if the response is late or
+        incomplete.
         """
 
     def close_idle(self) -> object:

@@ -2,15 +2,15 @@
 
 A background thread waits for sockets and timers.  Callers do not hand their work to that thread.
 Instead, they take the loop's mutex and run the client's code themselves until their request has
-been sent, which saves one thread switch per call.  The exception is calls that a signal must not
-interrupt.
+been sent, which saves one thread switch per call.  Only calls that a signal must not interrupt run
+entirely in the background thread.
 
-asyncio's loop does not allow this, and is also unsuitable under gevent, where every greenlet would
-see it as its running loop.  Locks, threads and selectors are looked up at the time of use, because
-gevent may patch them after this module is imported.
+asyncio's loop is not used, because other threads cannot run its code in this way.  It is also
+unsuitable under gevent, where every greenlet would see it as its running loop.
 
-During interpreter shutdown, there may be no background thread.  Callers then run the loop
-themselves while they wait.
+Locks, threads and selectors are looked up at the time of use, because gevent may patch them after
+this module is imported.  During interpreter shutdown, there may be no background thread, so callers
+run the loop themselves while they wait.
 """
 
 from __future__ import annotations
@@ -82,9 +82,12 @@ class SelectorLoop:
         self._blocks_greenlets = has_gevent_without_threads()
         """Whether blocking on a lock would also block the thread's other greenlets."""
         self._own_threads: set[int] = set()
-        """The background thread's ID.  An exiting thread and its successor can briefly overlap."""
+        """The IDs of the background threads.
+
+        There is normally only one, but an exiting thread can briefly overlap with its successor.
+        """
         self._starting: set[threading.Thread] = set()
-        """Threads that are still starting.  The thread that starts them may hold the mutex."""
+        """Threads that are still starting, and so must not take the mutex (see :meth:`call`)."""
         self._is_running = False
         self._lacks_thread = False
         self._gives_up_at = math.inf
@@ -95,12 +98,13 @@ class SelectorLoop:
     def call(self, function: Callable[[], T]) -> T:
         """Call ``function`` while holding the mutex, and then run the callbacks that are ready.
 
-        This is deliberately not a context manager: if a signal handler raised an exception at the
-        start of ``__exit__``, the mutex would never be released.
+        This method takes a function because a context manager would be unsafe.  If a signal handler
+        raised an exception at the start of its ``__exit__``, the mutex would never be released.
         """
         if self._is_starting():
-            # A finalizer is running in a thread that is still starting.  The mutex's holder is
-            # waiting for that thread, so taking the mutex would deadlock.
+            # The garbage collector has called a finalizer in a thread that is still starting.
+            # Don't take the mutex: the thread that holds it may be waiting in Thread.start() for
+            # this thread, which would deadlock.
             return function()
         self._take_over_at_exit()
         with self._mutex:
@@ -127,8 +131,8 @@ class SelectorLoop:
     def is_caller(self) -> bool:
         """Return whether the current thread is running the loop, so that waiting would deadlock.
 
-        This is the case in callbacks, and in finalizers and signal handlers that interrupt the
-        loop.
+        The result is true inside callbacks, and inside finalizers and signal handlers that have
+        interrupted the loop.
         """
         self._take_over_at_exit()
         if threading.get_ident() in self._own_threads or self._is_starting():
@@ -144,8 +148,9 @@ class SelectorLoop:
     def _take_over_at_exit(self) -> None:
         """At interpreter shutdown, reset the loop so that it works without the other threads.
 
-        The interpreter stops those threads wherever they are, possibly holding the mutex.  If one
-        was inside :meth:`call`, the loop remains marked as busy, so that nobody waits for it.
+        The interpreter stops those threads at an arbitrary point, possibly while they hold the
+        mutex.  If a thread was stopped inside :meth:`call`, the loop remains marked as busy, so
+        that callers get an error instead of waiting for it.
         """
         if sys.is_finalizing() and self._gives_up_at == math.inf:
             self._gives_up_at = monotonic() + EXIT_SECONDS
@@ -231,7 +236,7 @@ class SelectorLoop:
         return timer
 
     def watch(self, source: Any, events: int, on_ready: Callable[[int], None]) -> None:
-        """Call ``on_ready`` with the ready events whenever the socket or descriptor is ready."""
+        """Call ``on_ready`` whenever one of ``events`` occurs on a socket or file descriptor."""
         try:
             self._selector.modify(source, events, on_ready)
         except KeyError:

@@ -14,7 +14,7 @@ _forking = threading.local()
 
 
 class _Handler:
-    """Stops the work, and then chains to the previous handler, such as a web server's."""
+    """A SIGTERM handler that calls the ``stop`` callbacks, and then the previous handler."""
 
     def __init__(self, replaced: Any) -> None:
         self.replaced = replaced
@@ -25,8 +25,9 @@ class _Handler:
             stop()
         if callable(self.replaced):
             self.replaced(number, frame)
-        # A web server has reinstalled this handler after the work finished.  Restore the original
-        # disposition and raise the signal again.
+        # No work is running, so this handler should be gone, but other code such as a web server
+        # has saved and reinstalled it.  Restore the original signal action, and raise the signal
+        # again.
         elif not stops:
             signal.signal(number, self.replaced)
             signal.raise_signal(number)
@@ -57,8 +58,8 @@ def restore() -> None:
 
 
 def _before_fork() -> None:
-    # Block SIGTERM during the fork.  Python discards a signal that reaches the child's inherited
-    # handler before the child starts to run Python code.
+    # Block SIGTERM during the fork, so that the child does not lose the signal.  Python discards a
+    # signal that arrives in the child before the child has started to run Python code.
     _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]) if _stops else None
 
 

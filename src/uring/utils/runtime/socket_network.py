@@ -17,7 +17,10 @@ T = TypeVar("T")
 
 
 class SocketNetwork(Connector):
-    """Resolves names and connects in threads, which are abandoned on cancellation."""
+    """A Connector that resolves names and connects in threads.
+
+    If the caller is cancelled, the thread keeps running and its result is discarded.
+    """
 
     @abstractmethod
     async def _attach(self, sock: socket.socket, receiver: Receiver) -> Stream:

@@ -11,8 +11,8 @@ from uring.utils.runtime.base import Runtime
 class StepTimer:
     """Calls ``function`` after ``seconds``, counted in steps of at most ``step`` seconds.
 
-    However long the process is paused, the pause counts as only one step.  The process therefore
-    gets to read the responses that arrived meanwhile before it blames a node for the delay.
+    If the process is paused, for however long, the pause counts as only one step.  After the pause,
+    the process can therefore read the responses that arrived meanwhile, instead of timing out.
     """
 
     def __init__(

@@ -13,17 +13,21 @@ IDLE_SECONDS = 1.0
 
 
 class ReusedThreads:
-    """An unbounded thread pool.  Idle threads linger, as starting one costs more than a short job.
+    """An unbounded thread pool, in which work never waits for a free thread.
 
-    Work never waits for a free thread.  The threads share one queue, so a single thread can run
-    several short jobs in a row without a thread switch for each.
+    Idle threads are kept for a while, because starting a thread takes longer than a short job.  The
+    threads share one queue, so a single thread can run several short jobs in a row without a thread
+    switch for each.
     """
 
     def __init__(self, in_new_thread: InThread) -> None:
         self._in_new_thread = in_new_thread
         self._queue: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self._idle: list[None] = []
-        """One element per idle thread that no work has claimed yet; used as an atomic counter."""
+        """The list's length is the number of idle threads that are available for new work.
+
+        A list serves as the counter because ``append`` and ``pop`` are atomic.
+        """
 
     def run(self, work: Callable[[], None]) -> None:
         if not self._take_idle():

@@ -23,9 +23,15 @@ from uring.utils.runtime.standard_log import StandardLog
 
 T = TypeVar("T")
 _BROKEN_SECONDS = 1.0
-"""How long to wait for work that a signal may have interrupted midway, and so may never finish."""
+"""How long to wait for a coroutine after a signal handler's exception has interrupted it.
+
+The wait is limited because such a coroutine may never finish.
+"""
 _loops: dict[int, SelectorLoop] = {}
-"""The event loop, keyed by process ID, because some servers fork without running Python's hooks."""
+"""The event loop, keyed by process ID so that a forked child never uses its parent's loop.
+
+A fork hook alone would not be enough, because some servers fork without running Python's hooks.
+"""
 
 
 class _Cancelled(BaseException):
@@ -149,7 +155,11 @@ class _Token:
 
 
 class ThreadedRuntime(Runtime):
-    """The blocking runtime.  ``present`` wraps core objects before user functions receive them."""
+    """The blocking client's runtime.
+
+    ``present`` converts an internal asynchronous object to the blocking wrapper that a user's
+    function receives.
+    """
 
     Cancelled = _Cancelled
     log = StandardLog()
@@ -206,7 +216,11 @@ class ThreadedRuntime(Runtime):
         self.check_blocking(work)
 
     def _run_in_thread(self, run: Callable[[], None]) -> None:
-        """During interpreter shutdown, this drops the work; another process takes it over."""
+        """Start ``run`` in a new thread.
+
+        During interpreter shutdown, no thread can be started, so ``run`` is dropped.  Another
+        process then takes over the work.
+        """
         process_loop().start_thread(run)
 
     def call_work(self, work: Callable[..., Any], holder: Holder) -> Awaitable[Any]:
@@ -223,7 +237,10 @@ class ThreadedRuntime(Runtime):
 
 
 class _ConnectingRuntime(ThreadedRuntime):
-    """The runtime for connecting, which runs inline if interpreter shutdown forbids new threads."""
+    """The runtime that opens connections.
+
+    If interpreter shutdown forbids new threads, it connects in the current thread instead.
+    """
 
     def _run_in_thread(self, run: Callable[[], None]) -> None:
         if not process_loop().start_thread(run):
@@ -244,9 +261,9 @@ def run(
     the exception is re-raised once the work has cleaned up.  If the work succeeded despite the
     cancellation, ``undo()`` is awaited first.
 
-    For speed, the work's first steps run in the calling thread.  In the main thread, a signal
-    handler's exception can interrupt those steps at any point, so ``protected`` work runs entirely
-    in the loop's thread instead.
+    For speed, the work's first steps run in the calling thread.  If that is the main thread, a
+    signal handler's exception can interrupt those steps at any point.  Pass ``protected=True`` to
+    prevent this by running all of the work in the loop's thread.
     """
     loop = process_loop()
     ended = threading.Lock()
@@ -258,7 +275,7 @@ def run(
             tasks.append(_Task(loop, work, end))
 
     def cancel() -> None:
-        begin()  # start the work even so, because a release must not be skipped
+        begin()  # start the work first: it may release a lock, which must not be skipped
         loop.call_soon(tasks[0].cancel)
 
     def end(result: Any, error: BaseException | None) -> None:

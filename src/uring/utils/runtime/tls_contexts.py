@@ -1,6 +1,6 @@
 """Builds a client's TLS context from its files: the trusted CAs and its own certificate.
 
-The witness program imports this module, so it must use only the standard library.
+This module must use only the standard library, because the client's witness subprocess imports it.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ def authorities(file: str | None, certificate: tuple[str, str] | None = None) ->
     file cannot be used.
     """
     context = ssl.create_default_context() if file is None else _trusting(file)
-    # Python 3.13 enables strict verification by default.  It rejects certificates without key
-    # identifiers, which many private CAs issue and the Twisted client accepts.
+    # Turn off strict verification, which Python 3.13 enables by default.  It rejects certificates
+    # without key identifiers, but many private CAs issue such certificates, and the Twisted client
+    # accepts them.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     # Allow trusting an intermediate CA without its root, as Python 3.13 does by default.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

@@ -9,7 +9,10 @@ from contextlib import suppress
 from uring.utils.runtime.network import Receiver, Stream
 
 _READ_BYTES = 1 << 16
-"""The read size.  It exceeds a TLS record, so that a read leaves no data buffered in OpenSSL."""
+"""The number of bytes to request from OpenSSL in one read.
+
+It is larger than a TLS record, so that a read leaves no data buffered in OpenSSL.
+"""
 
 
 class TlsStream:
@@ -36,7 +39,7 @@ class TlsStream:
         self._receiver = receiver
         self._on_handshake = on_handshake
         self._early: list[bytes] | None = []
-        """Data written during the handshake, to be sent afterwards; None once it is complete."""
+        """Data written during the handshake, to be sent afterwards; None after the handshake."""
         self._error: ssl.SSLError | None = None
         self._is_open = False
 
@@ -60,7 +63,7 @@ class TlsStream:
         """
         if self._is_open:
             self._is_open = False
-            # Raised because the server's close_notify is still outstanding.
+            # unwrap() raises SSLError because the server's close_notify has not arrived yet.
             with suppress(ssl.SSLError):
                 self._tls.unwrap()
             self._flush()

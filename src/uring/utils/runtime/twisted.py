@@ -143,9 +143,9 @@ class TwistedRuntime(Runtime):
 
     @contextmanager
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> Iterator[None]:
-        """Use a shutdown trigger, because Twisted handles SIGTERM by stopping the reactor.
+        """Call ``stop`` when the reactor shuts down, and delay the shutdown until the block exits.
 
-        The trigger calls ``stop``, and delays the shutdown until the block has exited.
+        Twisted handles SIGTERM by stopping the reactor, so no signal handler is needed.
         """
         finished: Deferred[None] = Deferred()
         triggers: list[Any] = []

@@ -19,7 +19,8 @@ from zope.interface import implementer
 LOOKUP_SECONDS = 30.0
 """The timeout for DNS lookups.
 
-Twisted's resolver never responds after an unexpected error, such as too many open files.
+It is needed because Twisted's resolver never returns a result after an unexpected error, such as
+"too many open files".
 """
 
 

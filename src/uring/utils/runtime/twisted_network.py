@@ -30,7 +30,11 @@ class TwistedNetwork(Connector):
         self._reactor = reactor
 
     async def _look_up(self, host: str, port: int) -> list[Address]:
-        """Resolve ``host``.  IP addresses bypass the thread pool, in case lookups hang it."""
+        """Return the addresses of ``host``.
+
+        An IP address is not passed to the resolver, whose thread pool may be blocked by hanging
+        lookups.
+        """
         hosts = [host] if isIPAddress(host) or isIPv6Address(host) else await self._resolve(host)
         if not hosts:
             raise socket.gaierror(host)
@@ -39,7 +43,8 @@ class TwistedNetwork(Connector):
         ]
 
     async def _resolve(self, name: str) -> list[str]:
-        # Raise UnicodeError here.  If Twisted's resolver hit that error, it would never respond.
+        # Encode the name only to raise UnicodeError if it is invalid.  Twisted's resolver would hit
+        # the same error, but would then never return a result.
         name.encode("idna")
         hosts: list[str] = []
         complete: Future[list[str]] = self._runtime.future()
