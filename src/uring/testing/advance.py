@@ -28,8 +28,8 @@ def advance(node: TestNode, seconds: float, timeout: float) -> None:
         }
 
     def wait_for(is_done: Callable[[Worker, KeyCalls], Awaitable[bool]]) -> None:
-        # A job can make work due for a worker that was already checked, so require more than one
-        # idle round in a row.
+        # A running job can create due work for a worker that this loop has already checked.  All
+        # workers must therefore be idle in several consecutive passes.
         quiet_rounds = 0
         while quiet_rounds < QUIET_ROUNDS:
             busy = [each._title for each in workers() if not run(is_done(each, client._core))]

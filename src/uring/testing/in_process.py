@@ -85,7 +85,7 @@ async def _start(options: tuple[str, ...]) -> TestingNode:
     with ExitStack() as ports:
         endpoint = _reserve_address(ports)
         etcd = _reserve_address(ports)
-        if sys.platform != "linux":  # elsewhere, the node could not bind a reserved port
+        if sys.platform != "linux":  # only Linux lets the node bind a port that is still reserved
             ports.close()
         service = EmbeddedNode(
             "--bootstrap",
@@ -127,8 +127,9 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     reactor: Any = imported
     if not reactor.running:
-        # Bypass freezegun.  Its time.time() returns frozen or real time depending on the caller, so
-        # some of the reactor's timers would never fire.
+        # Give the reactor a clock that freezegun does not patch. freezegun's time.time() returns
+        # frozen or real time depending on the caller, so some of the reactor's timers would never
+        # fire.
         reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
         Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True).start()
 
@@ -137,7 +138,8 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     node = wait_for(_start(options))
     try:
-        # Redirect from this thread rather than the reactor's, because clients block on the node.
+        # Redirect the clients from this thread, not from the reactor's.  Blocking clients may wait
+        # for the node during the switch, so the reactor must stay free to respond.
         with redirected_to(node.endpoint):
             yield node
     finally:

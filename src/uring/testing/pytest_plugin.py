@@ -24,14 +24,15 @@ def uring_node(request: pytest.FixtureRequest) -> Iterator[UringNode]:
     from uring.client.endpoint_override import redirected_to
 
     node = _node_of(request.node)
-    # Redirect again, because an earlier fixture may have set the environment variables.
+    # Point clients at the test node again, because a fixture that ran earlier may have overwritten
+    # uring's environment variables.
     with redirected_to(node.endpoint):
         yield node
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, object, None]:
-    """Start the node before any fixture runs, so that fixtures cannot reach the real cluster."""
+    """Start the test node before any fixture runs, so that fixtures cannot reach a real cluster."""
     if "uring_node" in getattr(item, "fixturenames", ()):
         _node_of(item)
     yield
