@@ -50,7 +50,8 @@ class _Content(Struct, frozen=True, forbid_unknown_fields=True):
 def create(data_dir: Path) -> str:
     """Generate an admin token, write its digest to ``data_dir``, and return the token.
 
-    Raises TokenFileError or OSError.
+    Raises TokenFileError if ``data_dir`` isn't a node's data directory, or OSError if the file
+    can't be written.
     """
     if not has_data(data_dir):
         raise TokenFileError(f"{data_dir}: not a node's data directory; add --data-dir DIR")

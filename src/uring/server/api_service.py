@@ -30,7 +30,8 @@ from uring.server.startup_checks import listen
 from uring.utils.reactor.fair_share import FairShare
 
 RELOAD_SECONDS = 24 * 3600.0
-"""The interval for reloading certificates even if unchanged, which repeats any expiry warnings."""
+"""How often certificates are reloaded even if their files haven't changed.  Each reload logs any
+expiry warnings again."""
 RENEWAL_SECONDS = 1.0
 """The interval for checking whether the certificate files have changed."""
 
@@ -43,8 +44,8 @@ class Component(Service):
     ) -> None:
         self._start = start
         self._stop = stop
-        # Without a start callback, the resource is already open.  Mark it as running so that it is
-        # closed even if startup fails.
+        # A component without a start callback wraps a resource that is already open.  Mark the
+        # component as running, so that ``stop`` is called even if the node fails to start.
         self.running = start is None
 
     def startService(self) -> None:
@@ -61,8 +62,8 @@ class ApiService(MultiService):
     """Starts its components in order, and stops them one at a time in reverse order."""
 
     log_namespace = "uring"
-    """Only warnings logged under this namespace are shown to clients.  This keeps the log of a
-    program that embeds the node private."""
+    """Clients can only read the warnings that are logged under this namespace.  Otherwise, an
+    embedded node would expose the log of its host program."""
 
     def __init__(self, settings: Settings, reactor: Any) -> None:
         super().__init__()
@@ -78,7 +79,11 @@ class ApiService(MultiService):
     # -- starting --------------------------------------------------------------------------------
 
     def startService(self) -> None:
-        """Start all components.  Raises StoreFailed, DirectoryError or ValueError."""
+        """Create and start all components.
+
+        Raises StoreFailed or DirectoryError if the data directory is unusable, and ValueError for
+        other problems, such as a bad certificate or a port that is in use.
+        """
         self._started_at = self.reactor.seconds()
         globalLogPublisher.addObserver(self._warnings)
         self._limits = fit_limits(self.settings.limits, present_limit())
@@ -117,8 +122,9 @@ class ApiService(MultiService):
     def _add_timer(self, seconds: float, work: Callable[[], object], now: bool = True) -> None:
         """Call ``work`` every ``seconds`` while the service is running.
 
-        TimerService isn't used because it waits for the Deferred from ``work`` when it stops.
-        Without a quorum, a pending request would take longer than the shutdown timeout allows.
+        Twisted's TimerService isn't suitable, because stopping it waits for the Deferred that
+        ``work`` returned.  If the cluster has no quorum, that wait could exceed the shutdown
+        timeout.
         """
         timer = LoopingCall(work)
         timer.clock = self.reactor
@@ -147,10 +153,10 @@ class ApiService(MultiService):
         return self._site
 
     def _listen(self, site: UringSite, peers: Any = None) -> None:
-        """Listen on all endpoints.  Raises ValueError on failure.
+        """Listen on all endpoints.  Raises ValueError if an endpoint can't be bound.
 
-        ``peers`` is the factory for connections from other nodes, which only the main endpoint
-        accepts.
+        ``peers`` is the protocol factory for connections from other nodes.  Only the main endpoint
+        accepts those connections.
         """
         settings = self.settings
         reactor = self.reactor
@@ -173,7 +179,7 @@ class ApiService(MultiService):
         return DeferredList([maybeDeferred(port.stopListening) for port in self._ports])
 
     def _create_ring(self, engine: Engine, size: int) -> None:
-        """Create the ring if it doesn't exist, retrying until the cluster has a leader."""
+        """Create the hash ring if it doesn't exist, retrying until the cluster has a leader."""
 
         def failed(failure: Failure) -> None:
             failure.trap(UringError)

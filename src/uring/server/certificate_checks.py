@@ -24,8 +24,8 @@ _PEER = {**_SERVER, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 class Objection:
     text: str
     is_certain: bool
-    """Whether the certificate is sure to be rejected.  False if clients might connect through a
-    host name that the node doesn't know about."""
+    """True if the certificate is sure to be rejected.  False if it might still work, because
+    clients may connect through a host name that the node doesn't know about."""
 
 
 def objections(settings: Settings, security: Security) -> list[Objection]:
@@ -43,10 +43,11 @@ def objections(settings: Settings, security: Security) -> list[Objection]:
 
 
 def _hosts(settings: Settings, endpoint: str) -> list[str]:
-    """Return the host names that clients may use for ``endpoint``: advertised or allowed."""
+    """Return the advertised host name for ``endpoint``, followed by the --allow-host names."""
     host = parse(advertised(settings.advertise or settings.endpoint))[0]
     if endpoint != settings.endpoint:
-        # A wildcard address can't be advertised, so fall back to the main endpoint's host.
+        # advertised() raises ValueError for a wildcard address such as 0.0.0.0.  In that case, keep
+        # the main endpoint's host.
         with suppress(ValueError):
             host = parse(advertised(endpoint))[0]
     return list(dict.fromkeys([canonical(host), *settings.allow_hosts]))
@@ -93,7 +94,7 @@ def _usages(
     try:
         usages = extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
-        return  # Without this extension, the certificate is valid for any usage.
+        return  # A certificate without the extendedKeyUsage extension is valid for any usage.
     if missing := [name for name, usage in needed.items() if usage not in usages]:
         yield Objection(
             f"{files.certificate}: {who} will refuse it; add {' and '.join(missing)} to its "

@@ -1,4 +1,4 @@
-"""Parsing of the options that let nodes form a secure cluster unattended (``uring init``)."""
+"""Parses the options that ``uring init`` generates so that nodes form a cluster by themselves."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ _TOKEN_DIGEST = re.compile(r"([0-9a-f]{16}):([0-9a-f]{64})")
 
 
 def initial_members(text: str) -> dict[int, str]:
-    """Parse --initial-cluster into a mapping from node ID to address.  Raises ValueError."""
+    """Parse --initial-cluster into a mapping from node ID to address.
+
+    Raises ValueError if an entry is malformed, or if an ID or address occurs twice.
+    """
     members: dict[int, str] = {}
     for entry in map(str.strip, text.split(",")):
         found = _MEMBER.fullmatch(entry)
@@ -35,7 +38,10 @@ def _is_address(text: str) -> bool:
 
 
 def initial_peers(text: str, node_id: int, bootstrap: bool) -> list[str]:
-    """Return the addresses of the other members in --initial-cluster.  Raises ValueError."""
+    """Return the addresses of the other members in --initial-cluster.
+
+    Raises ValueError if the list is invalid or lacks ``node_id``, or if --bootstrap is also set.
+    """
     members = initial_members(text)
     if bootstrap:
         raise ValueError("--initial-cluster chooses the first node itself; omit --bootstrap")
@@ -48,7 +54,7 @@ def initial_peers(text: str, node_id: int, bootstrap: bool) -> list[str]:
 
 
 def token_digest(text: str) -> tuple[str, bytes]:
-    """Parse --initial-token into the token's ID and digest.  Raises ValueError."""
+    """Parse --initial-token into (token ID, digest).  Raises ValueError if it is malformed."""
     found = _TOKEN_DIGEST.fullmatch(text)
     if found is None:  # Don't include the value in the message: it may be the secret token itself.
         raise ValueError(

@@ -1,4 +1,4 @@
-"""Reads options from a TOML file and the environment, as command-line arguments.
+"""Converts a TOML config file and environment variables to command-line arguments.
 
 The command line overrides ``URING_...`` variables, which override the file.  A list option, such as
 the peers, is replaced as a whole rather than merged.
@@ -36,7 +36,7 @@ Known: TypeAlias = Mapping[str, Kind]
 
 @frozen
 class Argument:
-    """An option and its value, with the environment variable or file and line that set it."""
+    """An option, its value, and its source: an environment variable or a config file line."""
 
     name: str
     value: str | None
@@ -56,7 +56,8 @@ def arguments(
 ) -> list[Argument]:
     """Return the arguments from ``file`` and ``environ``, except for options in ``given``.
 
-    ``given`` contains the options that are set on the command line.  Raises InputError.
+    ``given`` contains the options that are set on the command line.  Raises InputError if the file
+    or a variable is invalid.
     """
     found = {} if file is None else _from_file(known, TomlFile(file))
     found |= _from_environment(known, environ)
@@ -74,8 +75,8 @@ def variables(known: Known) -> dict[str, str]:
 def _spellings(known: Known) -> dict[str, str]:
     """Return a mapping from each accepted spelling to its option name.
 
-    List options also accept a plural.  Plurals come first in the result, so the singular overrides
-    them.
+    A list option can also be spelled in the plural, such as ``peers`` for ``peer``.  Plurals come
+    first in the mapping, so that URING_PEER overrides URING_PEERS if both are set.
     """
     plurals = {f"{name}s": name for name, kind in known.items() if kind is Kind.LIST}
     return plurals | {name: name for name in known}

@@ -58,7 +58,7 @@ class EmbeddedNode(Service):
         return self._running_service().engine
 
     def startService(self) -> None:
-        """Open the data directory and start listening.  Raises :exc:`StartFailed`."""
+        """Open the data directory and listen.  Raises :exc:`StartFailed` if either step fails."""
         if self._service is not None:
             raise StartFailed("the node is running, or has not stopped yet")
         if self._reactor is None:
@@ -88,8 +88,9 @@ class EmbeddedNode(Service):
 
     async def wait_until_ready(self) -> None:
         """Wait until the node can serve clients.  Raises ``Unavailable`` if it isn't running."""
-        # Poll with a separate monotonic clock.  A test may have frozen the wall clock, and timers
-        # on the node's clock would never fire if the node stopped during the wait.
+        # Polling needs its own monotonic clock.  The reactor's clock won't do, because a test may
+        # have frozen the wall clock.  The node's clock won't do either, because its timers never
+        # fire once the node has stopped.
         clock: Any = MonotonicReactor(self._reactor)
         clock.start()
         try:

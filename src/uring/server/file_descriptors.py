@@ -23,13 +23,15 @@ from uring.server.api.http.refused_connections import WARNING_SECONDS
 from uring.server.limit_options import AllLimits
 
 RESERVED = 256
-"""The number of descriptors reserved for storage, peers and logging, capped at half the limit."""
+"""The number of file descriptors reserved for storage, peers and logging.  If the process's limit
+on open files is low, only half of that limit is reserved."""
 NEVER_ACCEPTED = 3 / 4
-"""The fraction of the reserved descriptors that incoming connections may never use.  The rest is
-for peer connections, and for sending an error to clients that exceed the connection limit."""
+"""The fraction of the reserved descriptors that incoming connections may never use.  The remaining
+reserved descriptors are for connections from peers, and for sending an error to clients that exceed
+the connection limit."""
 PORTS = 3
-"""The maximum number of listening ports.  Each port has its own limit on connections that haven't
-sent any data yet."""
+"""The maximum number of listening ports.  Descriptors are set aside for each port's undecided
+connections, which haven't yet sent enough data to identify their protocol."""
 
 _log = Logger(namespace="uring")
 
@@ -75,8 +77,8 @@ def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:
 class Reserve:
     """Closes incoming connections that would use a reserved file descriptor.
 
-    The kernel always assigns the lowest free descriptor, so a high number means that all lower ones
-    are in use.
+    The new socket's descriptor number shows how many descriptors are in use, because the kernel
+    always assigns the lowest free number.
     """
 
     _descriptors: int
@@ -89,8 +91,9 @@ class Reserve:
             transport = transport.transport
         if transport.fileno() < self._descriptors - NEVER_ACCEPTED * _reserved(self._descriptors):
             return True
-        # Free the descriptor immediately. abortConnection() would keep it open until the port had
-        # accepted every pending connection.
+        # Call connectionLost() directly to free the descriptor immediately.  With
+        # abortConnection(), the descriptor would stay open until Twisted had accepted every other
+        # pending connection.
         transport.connectionLost(Failure(ConnectionAborted()))
         if self._clock.seconds() - self._warned >= WARNING_SECONDS:
             self._warned = self._clock.seconds()

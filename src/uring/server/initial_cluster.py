@@ -2,8 +2,8 @@
 
 Both options stay in the configuration permanently, so they must have no effect once the cluster
 exists.  They must not bring back a removed member or token, and a node that has lost its disk must
-not create a second cluster.  With --initial-wait-for-all, that holds even if a majority of the
-nodes lose their disks.
+not create a second cluster.  With --initial-wait-for-all, no second cluster is created even if a
+majority of the nodes lose their disks.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ _log = Logger(namespace="uring.bootstrap")
 class Founder:
     """Delays bootstrapping until a majority of the initial members report having no cluster.
 
-    It runs on the member with the lowest ID.  Plain ``--bootstrap`` assumes that a peer that
-    refuses connections has no cluster.  That isn't safe here, because the members of an existing
-    cluster also refuse connections while they restart.
+    The founder is the initial member with the lowest ID.  A node started with ``--bootstrap``
+    assumes that an unreachable peer has no cluster.  The founder can't safely assume that, because
+    the members of an existing cluster are also unreachable while they restart.
     """
 
     bootstrap: Bootstrap
@@ -46,8 +46,8 @@ class Founder:
     _empty: set[int] = field(factory=set, init=False)
     """The IDs of the peers that have reported that they don't belong to a cluster."""
     _failures: dict[str, Failure] = field(factory=dict, init=False)
-    """The latest connection failure for each peer address.  These are withheld from ``bootstrap``
-    until a majority has reported having no cluster."""
+    """The latest connection failure for each peer address.  ``bootstrap`` is only told about these
+    failures once a majority of the members have reported that they have no cluster."""
 
     def answered(self, address: str, answer: Hello | HelloRefused | Failure) -> None:
         """Handle the result of connecting to a peer.  See :meth:`Bootstrap.answered`."""
@@ -73,9 +73,10 @@ class Founder:
 
 
 def explain_waiting(node: Node, members: Mapping[int, str]) -> None:
-    """Report which nodes this node is waiting for, as long as the cluster doesn't exist yet.
+    """Record a fault that names the nodes this node is waiting for, until the cluster exists.
 
-    Runs periodically on every initial member except the founder.
+    Runs periodically on every initial member except the one with the lowest ID, which creates the
+    cluster.
     """
     context = node.context
     if context.directory.identity.cluster_id:
@@ -116,8 +117,8 @@ class InitialMembers:
         if self._is_adding or not self.node.raft.is_leader or not engine.is_current():
             return
         missing = (self.ids - context.members.keys()).intersection(context.mesh.connected())
-        # Older cluster versions don't record past members, so a removed node would look like a new
-        # one.
+        # Only add members if the cluster version is new enough to record past members.  Without
+        # that record, a removed node would look like a new node and be added again.
         if missing and context.directory.state.cluster_version >= join_history.SINCE_VERSION:
             new = missing - join_history.load(context.directory.state).keys()
             if new:

@@ -16,7 +16,7 @@ from uring.utils.inputs.units import parse_duration, parse_size
 
 @frozen(kw_only=True)
 class NodeLimits:
-    """Limits on the commands that are waiting for a result."""
+    """Limits on the commands that a node has accepted but not yet completed."""
 
     waiting_commands: int = 100_000
     """Maximum pending commands from all clients.  Further commands fail with status 503."""
@@ -25,11 +25,12 @@ class NodeLimits:
 
 
 GROUPS: dict[str, Any] = {"": Limits, "peer_": PeerLimits, "node_": NodeLimits}
-"""Maps each limit name prefix to its class.  The order must match the fields of AllLimits."""
+"""Maps the prefix of a limit's name to the class that defines the limit.  The entries must be in
+the same order as the fields of AllLimits."""
 VALUE_MAX = 1 << 40
 _WITHOUT_EFFECT = ("json_depth",)
-"""Limits from the first release that are accepted but ignored.  JSON depth needs no limit, because
-the request types already bound it."""
+"""Limits from the first release that are still accepted but ignored.  ``json_depth`` isn't needed,
+because requests are decoded into types that restrict the nesting depth."""
 
 
 @frozen
@@ -40,7 +41,10 @@ class AllLimits:
 
     @classmethod
     def of(cls, given: dict[str, str]) -> Self:
-        """Return the default limits, overridden by the values in ``given``.  Raises ValueError."""
+        """Return the default limits, overridden by the values in ``given``.
+
+        Raises ValueError for an unknown name or an invalid value.
+        """
         values = cls().listed()
         for name, text in given.items():
             if name in _WITHOUT_EFFECT:

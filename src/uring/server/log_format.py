@@ -94,8 +94,8 @@ def json_line(event: LogEvent) -> str:
     for name, value in event.items():
         if not (name.startswith("log_") or ("log_legacy" in event and name in _LEGACY)):
             entry[f"{name}_" if name in _OWN else name] = _json_safe(value)
-    # Use the json module rather than msgspec: it escapes all non-ASCII characters, and it accepts
-    # the lone surrogates that can occur in file names.
+    # The standard json module is used instead of msgspec because it escapes all non-ASCII
+    # characters, and accepts the lone surrogates that can occur in file names.
     return json.dumps(entry, ensure_ascii=True, allow_nan=False) + "\n"
 
 
@@ -113,9 +113,9 @@ def install(json: bool | None, beginner: LogBeginner = globalLogBeginner) -> Non
 
     If ``json`` is None, the format is text on a terminal and JSON otherwise.
 
-    Both runners start logging after makeService returns, using an observer that a plugin can't
-    replace.  So this function patches ``beginLoggingTo`` for one call and changes the format of the
-    observer that is passed to it.  The log file, rotation and level stay as configured.
+    ``twist`` and ``twistd`` start logging after makeService returns, with a log observer that a
+    plugin can't replace.  This function therefore patches ``beginLoggingTo`` to intercept that
+    observer and change its format.  The log file, rotation and level stay as configured.
     """
     begin = beginner.beginLoggingTo
 
@@ -139,7 +139,8 @@ def _set_format(observer: Any, json: bool | None) -> None:
 def disable_contexts() -> None:
     """Stop the reactor from creating a legacy logging context for every event it handles.
 
-    uring doesn't use Twisted's legacy logging API, and each context costs seven function calls.
+    Each context costs seven function calls, and uring doesn't need the contexts because it doesn't
+    use Twisted's legacy logging API.
     """
     legacy_log.callWithLogger = _call_without_context
 

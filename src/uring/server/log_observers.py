@@ -23,8 +23,9 @@ class UnhandledErrors:
 
     When an exception escapes from a protocol, a timer, ``callFromThread`` or a Deferred, Twisted
     logs it and carries on.  That is fine if only one request is affected.  But the node must stop
-    if storage or consensus has failed, or if one of its periodic timers has died.  Such code uses
-    :func:`uring.errors.stops_node_on_error` to set the attribute on its exceptions.
+    if storage or consensus has failed, or if one of its periodic timers has died.  The code for
+    those components uses :func:`uring.errors.stops_node_on_error` to set ``stops_node`` on its
+    exceptions.
     """
 
     fail_stop: Callable[[str], None]
@@ -52,7 +53,8 @@ class RecentWarnings:
     namespace: str = ""
     """Only events whose logger namespace starts with this prefix are kept."""
     _complete_since: float = field(init=False)
-    """The time since which no warning has been discarded."""
+    """The start of the period for which ``_warnings`` is complete.  Earlier warnings may have been
+    discarded."""
     _warnings: deque[tuple[float, dict[str, Any]]] = field(factory=deque, init=False)
     """The stored warnings as (time, fields) pairs, oldest first."""
 
@@ -84,8 +86,9 @@ class RecentWarnings:
     def shown(self, last: float) -> dict[str, Any]:
         """Return the warnings from the past ``last`` seconds, oldest first, as a JSON-ready dict.
 
-        ``ago`` is a warning's age in seconds.  ``since`` is how many seconds back the list is
-        complete; older warnings may have been discarded.
+        Each warning's ``ago`` is its age in seconds.  ``since`` is the number of seconds that the
+        list covers.  It is less than ``last`` if the node started recently or has discarded old
+        warnings.
         """
         now = self.seconds()
         return {

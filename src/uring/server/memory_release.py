@@ -1,8 +1,9 @@
 """Returns memory to the operating system after high load or when garbage accumulates.
 
-This doesn't happen by itself, for two reasons. malloc holds on to freed memory that is below memory
-still in use.  And reference cycles (every closed connection leaves one) are only freed by the
-garbage collector, which is configured to run rarely (``uring.server.process.GC_THRESHOLDS``).
+Memory isn't returned automatically, for two reasons.  First, malloc only shrinks the heap from the
+top, so it keeps freed blocks that lie below a block in use.  Second, every closed connection leaves
+a reference cycle.  Only the garbage collector frees cycles, and it is configured to run rarely
+(``uring.server.process.GC_THRESHOLDS``).
 """
 
 from __future__ import annotations
@@ -19,17 +20,17 @@ from attrs import define, field
 CHECK_SECONDS = 5.0
 """The interval between checks of CPU usage."""
 BUSY_SHARE = 0.25
-"""The CPU usage, as a fraction of one core, at which the process counts as under load."""
+"""The minimum CPU usage that counts as high load, as a fraction of one core."""
 IDLE_RATIO = 0.5
-"""The load counts as over once CPU usage drops below this fraction of its peak."""
+"""A period of high load ends when CPU usage drops below this fraction of its peak."""
 RELEASES = 24
-"""How many times memory is released after high load, once per check.  This spans two minutes, long
-enough for idle connections to be closed."""
+"""The number of times that memory is released after high load, at most once per check.  The
+releases span two minutes, which is long enough for idle connections to be closed."""
 CACHE_SECONDS = 60.0
 """How long caches are kept after high load, because another burst often follows soon."""
 GROWTH = 1.03
-"""Memory is also released whenever the number of allocated blocks grows by this factor.  Under
-constant load, the garbage collector would otherwise let a million objects accumulate."""
+"""Memory is also released whenever the number of allocated blocks grows by this factor.  Otherwise,
+a million garbage objects could accumulate under constant load."""
 COST_SHARE = 0.001
 """The maximum fraction of time spent releasing memory.  For example, a release that takes 0.1 s
 delays the next one by 100 s."""
@@ -40,7 +41,8 @@ _MALLOC_OPTIONS = {
     -1: 4 << 20,  # M_TRIM_THRESHOLD: trim the heap when this much is free at its top
 }
 """Settings for glibc's mallopt(), keyed by the constants in ``malloc.h``.  Other C libraries ignore
-them.  With lower thresholds, every copy of a large batch would need new pages from the kernel."""
+these settings.  Don't lower the two thresholds: malloc would then request new pages from the kernel
+every time a large batch is copied."""
 
 
 @define
@@ -57,7 +59,8 @@ class MemoryReleaser:
     _cost: Callable[[], float] = time.perf_counter
     """The clock that measures how long a release takes."""
     _drop_caches: Callable[[], None] = field(default=lambda: None, kw_only=True)
-    """Called CACHE_SECONDS after high load ends, and again before each remaining release."""
+    """Clears the caches.  It is first called CACHE_SECONDS after high load ends, and then before
+    each of the remaining memory releases."""
     _allocated: Callable[[], int] = field(default=lambda: 0, kw_only=True)
     """Returns the number of memory blocks that Python has allocated."""
     _fewest: float = field(default=math.inf, init=False)
@@ -83,14 +86,14 @@ class MemoryReleaser:
             self._drop_at = now + CACHE_SECONDS
         elif now >= self._drop_at:
             self._drop_caches()
-            # Some of the cache memory is freed by another thread, so wait until the next check
-            # before releasing it.
+            # Another thread frees some of the caches' memory, so don't release memory to the OS
+            # until the next check.
             self._drop_at = math.inf
             self._not_before = now
             return
         elif self._left and now >= self._not_before:
-            # If the caches have been dropped once already, drop them again: the remaining clients
-            # will have refilled them.
+            # ``_drop_at`` is infinite once the caches have been dropped.  From then on, drop them
+            # again with each release, because the remaining clients refill them.
             self._release_now(now, with_caches=self._drop_at == math.inf)
             self._left -= 1
             self._peak = self._peak if self._left else 0.0
@@ -109,10 +112,10 @@ class MemoryReleaser:
 
 
 def configure_malloc() -> None:
-    """Configure malloc to hold on to little free memory.  Call this before starting threads.
+    """Configure malloc to keep little free memory.  Call this before starting threads.
 
-    By default, each thread gets its own arena, and malloc keeps more free memory once it has seen
-    large allocations.
+    With the default settings, each thread gets its own arena, and malloc keeps more free memory
+    after it has served large allocations.
     """
     for option, value in _MALLOC_OPTIONS.items():
         _mallopt(option, value)
@@ -121,7 +124,7 @@ def configure_malloc() -> None:
 def freeze() -> None:
     """Exclude all existing objects (modules, classes, routes) from garbage collection.
 
-    A full collection then only scans newer objects, instead of spending 0.1 s on these.
+    These long-lived objects would otherwise add 0.1 s to every full collection.
     """
     gc.collect()
     gc.freeze()

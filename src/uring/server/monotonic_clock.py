@@ -17,18 +17,19 @@ from zope.interface import directlyProvides, providedBy
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 CHECK_SECONDS = 0.1
-"""The interval at which a thread checks for overdue timers.  It is roughly the longest that a timer
-is delayed when the wall clock is set back."""
+"""How often a background thread checks for overdue timers.  If the wall clock is set back, timers
+are delayed by at most about this long."""
 CANCELLED_MIN = 50
-"""Cancelled calls are purged once they exceed both this number and half of the heap."""
+"""Cancelled calls are removed from the heap of delayed calls once there are more than this many and
+they make up more than half of the heap."""
 
-# Log under Twisted's namespace, so that UnhandledErrors treats an exception in a timer as
-# unhandled.  It ignores uring's own loggers.
+# Exceptions in timers are logged under Twisted's namespace so that the UnhandledErrors observer can
+# stop the node.  That observer ignores failures from uring's own loggers.
 _log = Logger(namespace="twisted.internet")
 
 
 def monotonic_seconds() -> float:
-    """Return the time of a monotonic clock that includes system suspend, where supported.
+    """Return the monotonic time in seconds, counting time spent in system suspend if possible.
 
     If the clock paused during a suspend, a resumed node couldn't tell that its state may be stale.
     """
@@ -43,8 +44,8 @@ def use_monotonic_time(reactor: Any) -> None:
     """
     now = reactor.seconds()
     pending = [(call, call.getTime() - now) for call in reactor.getDelayedCalls()]
-    # Equivalent to monotonic_seconds, but avoids a Python-level call.  This is a hot path: a single
-    # put reads the clock 25 times.
+    # The partial is equivalent to monotonic_seconds(), but saves a Python function call.  That
+    # matters because a single put request reads the clock 25 times.
     reactor.seconds = partial(time.clock_gettime, _CLOCK)
     for call, remaining in pending:
         call.seconds = monotonic_seconds
@@ -124,7 +125,7 @@ class MonotonicReactor:
             self._timer = self._reactor.callLater(max(0.0, due - self.seconds()), self.run_due)
 
     def run_due(self) -> None:
-        """Run the calls that are due.  Calls that they schedule run in a later iteration."""
+        """Run the calls that are due.  Any calls they schedule wait for a later iteration."""
         now = self.seconds()
         first_new = next(self._order)
         while self._calls and self._calls[0][:2] < (now, first_new):
@@ -142,8 +143,8 @@ class MonotonicReactor:
         self._set_timer(self._calls[0][0] if self._calls else math.inf)
 
     def _watch(self) -> None:
-        # Set while a call to run() is queued, so that calls don't pile up if the reactor is
-        # blocked.
+        # ``is_asked`` is set while a call to run() is queued in the reactor.  It prevents more
+        # calls from piling up while the reactor is blocked.
         is_asked = threading.Event()
 
         def run() -> None:

@@ -1,8 +1,9 @@
 """Turns the state in a data directory into a new single-node cluster.
 
-Used by both recovery (uring.server.recover) and restore (uring.server.restore).  The old cluster ID
-is removed first and the new one is written last.  A node refuses to start from the directory in
-between, so an interrupted run can't harm the old cluster and is safe to retry.
+Used by both recovery (uring.server.recover) and restore (uring.server.restore).  The first step
+removes the old cluster ID, and the last step writes the new ID.  Between those steps, a node
+refuses to start from the directory.  An interrupted run therefore can't harm the old cluster, and
+is safe to retry.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ from uring.server.restored_owners import replace_owners
 UNFINISHED = bytes(ID_BYTES)
 """The placeholder cluster ID between :func:`begin` and :func:`finish`.  No real cluster has it."""
 COUNTER_GAP = 1 << 32
-"""The minimum number of revisions to skip when the clock is too far behind to derive a new revision
-from it."""
+"""The minimum distance between the old state's revision and the new cluster's first revision, if
+the clock is behind.  Normally, the first revision is derived from the clock instead."""
 CLOCK_SHARE = 100
-"""The divisor for the clock-based revision that is added to COUNTER_GAP.  Even a wrong clock gives
-a later restore a higher revision.  Dividing keeps repeated restores from exhausting the revisions.
-"""
+"""If the clock is behind, the clock-based revision is divided by this number and added to
+COUNTER_GAP.  A later restore of the same state then starts at a higher revision, even with a wrong
+clock.  The division keeps repeated restores from using up the range of revisions."""
 
 
 def require_finished(directory: DataDirectory) -> None:
@@ -66,9 +67,10 @@ def renew_state(
 def finish(directory: DataDirectory, address: str, keep_owners: bool = False) -> None:
     """Make the node at ``address`` ("host:port") the only member, and sync the change to disk.
 
-    Every log entry must already be applied to the state.  ``keep_owners`` preserves the owners of
-    locks and partitions, which is only safe if no cluster has advanced beyond this state.  Raises
-    StoreFailed.
+    Every log entry must already be applied to the state.  If ``keep_owners`` is true, locks and
+    partitions keep their owners.  That is only safe if no cluster has advanced beyond this state.
+
+    Raises StoreFailed if a write fails.
     """
     identity = directory.identity
     state = directory.state

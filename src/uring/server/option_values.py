@@ -32,15 +32,15 @@ _UNITS: dict[str, tuple[str, str, Callable[[str, str], float]]] = {
     "mb": ("MiB", *_SIZE),
     "bytes": ("bytes", *_SIZE),
 }
-"""Maps the suffix of an option's name to its default unit, a description of the other accepted
-formats, and the parser for those formats."""
+"""Maps the suffix of an option's name, such as "ms", to a tuple of: the default unit, the help text
+for values with an explicit unit, and the parser for such values."""
 
 
 @frozen
 class Integer:
     """A coercer for usage.Options that accepts integers from ``low`` to ``high``.
 
-    If the option's name ends with a unit, the value may use another unit of the same kind, as in
+    If the option's name ends with a unit, the value may specify a different unit, as in
     ``--election-ms=2s``.
     """
 
@@ -79,7 +79,8 @@ class Integer:
 def listening_address(option: str, text: str, example: str) -> str:
     """Validate an address to listen on, and return it as host:port or an endpoint string."""
     kind, _, rest = text.partition(":")
-    if kind in ENDPOINT_KINDS - {"host"} and rest:  # "host:..." is only valid as a client endpoint.
+    # Don't treat "host:..." as an endpoint string, because only clients can use that type.
+    if kind in ENDPOINT_KINDS - {"host"} and rest:
         return text
     if kind.lower() == "https" and rest.startswith("//"):
         raise UsageError(

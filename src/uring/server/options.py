@@ -30,11 +30,12 @@ from uring.utils.inputs.misspellings import quoted, unknown_variables
 from uring.utils.inputs.units import format_size
 
 NODE_ID_MAX = 2**63 - 1
-"""The largest node ID.  Many tools that display IDs only support signed 64-bit integers."""
+"""The largest node ID.  IDs must fit in a signed 64-bit integer, because many tools that display
+them support nothing larger."""
 
 MILLISECONDS_MAX = 3_600_000
-"""The maximum for options in milliseconds: one hour.  A larger value is probably in the
-wrong unit."""
+"""The largest value for options in milliseconds (one hour).  A larger value probably means that the
+user mistook the unit."""
 
 _HOST = re.compile(r"\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+")
 _ORIGIN = re.compile(r"https?://(?:\[[0-9a-f:]+\]|[a-z0-9._-]+)(?::[0-9]{1,5})?")
@@ -153,7 +154,7 @@ class Settings:
     """Origins whose web pages may send requests to this node."""
     limits: AllLimits
     command: str
-    """The shell command that restarts this node, which other members show to operators."""
+    """The shell command that restarts this node.  Other members show the command to operators."""
 
     @property
     def endpoints(self) -> list[str]:
@@ -173,7 +174,7 @@ def _with_source(problem: str, configured: Sequence[Argument]) -> str:
     """Prefix an error message with the config file line or variable that set the bad option."""
     for name in re.findall(r"--([a-z-]+)", problem.partition(": write")[0]):
         found = [each for each in configured if each.name == name]
-        # A list option has several values.  Pick the one that the message quotes.
+        # A list option has one Argument per value.  Pick the value that the error message quotes.
         if len(found) > 1:
             head = problem.partition(": ")[0]
             found = [each for each in found if (each.value or "").partition("=")[0] in head]

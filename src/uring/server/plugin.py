@@ -37,9 +37,7 @@ class Options(of_a_node.Options):
             raise SystemExit(os.EX_USAGE if is_twist and not is_check else 1) from None
 
     def postOptions(self) -> None:
-        """Print any warnings.  With --check-config, also check that the node could start, then
-        exit.
-        """
+        """Print any warnings.  With --check-config, run the startup checks and exit."""
         super().postOptions()
         for text in self.warnings:
             print(f"uring: warning: {one_line(text)}", file=sys.stderr)
@@ -69,8 +67,8 @@ class Options(of_a_node.Options):
 
 def makeService(options: Options) -> IService:
     """Return the node as a Twisted service.  Called by ``twist`` and ``twistd``."""
-    # Disable the garbage collector during the import.  Modules never become garbage, and scanning
-    # them would take a tenth of the startup time.
+    # Disable the garbage collector during the import.  Collections would take a tenth of the
+    # startup time and free nothing, because modules never become garbage.
     gc.disable()
     try:
         from uring.server import process

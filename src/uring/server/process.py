@@ -31,19 +31,20 @@ from uring.server.watchdog import Watchdog, exit_after
 __all__ = ["Options", "makeService"]
 
 STOP_SECONDS = 3.0
-"""The shutdown timeout.  The process exits this long after SIGTERM even if something hangs, and
-recovers on the next start."""
+"""The shutdown timeout.  If shutdown hangs, the process is forced to exit this long after SIGTERM.
+The node recovers its data on the next start."""
 GC_THRESHOLDS = (20_000, 50, 100)
-"""The thresholds for gc.set_threshold().  A command's objects stay alive until its reply is sent.
-With the default threshold of 700, the collector would scan thousands of them repeatedly without
-freeing any."""
+"""The thresholds for gc.set_threshold(), raised so that the garbage collector runs rarely.  A busy
+node holds thousands of objects for commands that are in flight.  With the default threshold of 700,
+the collector would scan those objects repeatedly without freeing any."""
 
 
 def makeService(options: Options) -> IService:
     """Return a node service that owns the process.  Called by ``twist`` and ``twistd``.
 
     The service replaces the reactor's clock, the log format and signal handlers, and exits the
-    process after a fatal error.  :class:`uring.server.embedded.EmbeddedNode` does none of this.
+    process after a fatal error.  To run a node without these side effects, use
+    :class:`uring.server.embedded.EmbeddedNode`.
     """
     from twisted.internet import reactor
 
@@ -111,9 +112,9 @@ class Process(ApiService):
         """Install signal handlers: SIGTERM exits with code 0, and SIGHUP reloads certificates."""
         call = self.reactor.callFromThread
         signal.signal(signal.SIGTERM, lambda *arguments: call(self._stop_reactor))
-        # Without certificates, SIGHUP keeps its default action so that closing the terminal kills
-        # the process.  Under systemd it is always handled, because `systemctl reload` must never
-        # kill the node.
+        # If there are no certificates to reload, SIGHUP keeps its default action, so that closing
+        # the terminal kills the process.  Under systemd, SIGHUP is always handled, because
+        # `systemctl reload` sends it and must never kill the node.
         if self.security.has_files or "NOTIFY_SOCKET" in os.environ:
             signal.signal(signal.SIGHUP, lambda *arguments: call(self.reload_certificates))
 

@@ -1,8 +1,8 @@
 """Recovers from permanent loss of quorum by making one surviving node the only member.
 
-Writes that the lost majority acknowledged but never replicated to this node are lost, so the data
-directory is copied first.  The result is a new cluster (see uring.server.new_cluster), which
-prevents old members from accidentally joining with their old data.
+Recovery loses any acknowledged writes that were never replicated to this node.  As a precaution,
+the data directory is copied first.  The result is a cluster with a new ID (see
+uring.server.new_cluster), so old members can't accidentally join it with their old data.
 """
 
 from __future__ import annotations
@@ -52,17 +52,18 @@ recover, but start this node as usual."""
 def copy_directory(path: Path) -> Path:
     """Make a durable copy of the directory next to it, and return the copy's path.
 
-    Raises OSError.
+    Raises OSError if copying fails, after removing the incomplete copy.
     """
     owner = path.stat()
-    # systemd makes the data directory a symlink into a directory that other users can't enter.
-    # Resolve the link so that the copy gets the same protection.
+    # Under systemd, the data directory can be a symlink into a directory that other users can't
+    # enter.  Resolve the link so that the copy is also created inside that protected directory.
     real = path.resolve() if path.is_symlink() else path
     copy = real.with_name(f"{real.name}.backup-{time.strftime('%Y%m%dT%H%M%S')}")
     partial = copy.with_name(f"{copy.name}.partial")
     try:
         shutil.copytree(path, partial)
-        # An earlier release may have created the original with other permissions.
+        # Set the mode explicitly, because an earlier release may have created the original
+        # directory with different permissions.
         partial.chmod(DIRECTORY_MODE)
         for each in (partial, *partial.rglob("*")) if os.geteuid() == 0 else ():
             os.chown(each, owner.st_uid, owner.st_gid)
@@ -107,9 +108,9 @@ def members_of(directory: DataDirectory) -> dict[int, str]:
 def apply_log(directory: DataDirectory) -> int:
     """Apply every log entry, and return the last index.
 
-    Entries that aren't known to be committed are applied too.  They may in fact be committed, if
-    the leader was lost before it could announce the commit.  From membership changes, only the
-    cluster version is applied, because the membership is about to be replaced.
+    Entries that aren't known to be committed are applied too, because the leader may have committed
+    them and been lost before telling this node.  Membership changes are skipped, because the
+    membership is about to be replaced.  Only the cluster version that they carry is applied.
     """
     machine = StateMachine()
     state = directory.state
@@ -137,7 +138,8 @@ def _apply_version(transaction: StateTransaction, present: int, entry: Entry) ->
 def recover(directory: DataDirectory, advertise: str | None) -> None:
     """Make the node that owns the open ``directory`` the only member of a new cluster.
 
-    It is safe to retry after an interruption at any step.  Raises StoreFailed or ValueError.
+    It is safe to retry after an interruption at any step.  Raises ValueError if the directory has
+    no cluster data or the node's address is unknown, and StoreFailed if a write fails.
     """
     identity = directory.identity
     if not identity.cluster_id or not directory.log.last_index():
@@ -155,7 +157,10 @@ def recover(directory: DataDirectory, advertise: str | None) -> None:
 
 @contextmanager
 def opened(path: Path, node_id: int) -> Iterator[DataDirectory]:
-    """Open a stopped node's data directory.  Raises DirectoryError or ValueError."""
+    """Open a stopped node's data directory.
+
+    Raises ValueError if ``path`` isn't a data directory, or DirectoryError if it can't be opened.
+    """
     if not (path / JOURNAL).is_file():
         raise ValueError(f"{path} is not the data directory of a node; add --data-dir DIR")
     with as_owner(path) as place:
@@ -176,7 +181,8 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
         parse(advertise)
     if has_format_1(path):
         return _convert(path, node_id, advertise)
-    # Open the directory first to detect a running node, and close it to get a consistent copy.
+    # Opening the directory fails if its node is still running.  Close the directory again before
+    # copying it, so that the copy is consistent.
     with opened(path, node_id):
         pass
     copy = copy_directory(path)
@@ -192,7 +198,7 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
 
 
 def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
-    """Recover a data directory that is in format 1.  This is how a whole cluster is upgraded."""
+    """Recover a data directory in the old format 1.  Whole clusters are upgraded this way."""
     from uring.raft_node.format1 import directories
 
     def found(directory: DataDirectory, address: str) -> None:

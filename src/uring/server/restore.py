@@ -20,12 +20,12 @@ from uring.server import new_cluster
 from uring.server.run_as_owner import as_owner
 
 _NO_DATA = frozenset(("lost+found", ".snapshot", ".snapshots", ".zfs", PARTIAL))
-"""Entries to ignore when checking that a directory is empty.  They are created by file systems or
-left by an interrupted restore."""
+"""File names to ignore when checking that a directory is empty.  These files are created by file
+systems or left by an interrupted restore."""
 
 
 def check(path: Path) -> Manifest:
-    """Verify a whole backup, and return its manifest.  Raises BackupDamaged or OSError."""
+    """Verify a whole backup, and return its manifest.  Raises BackupDamaged if it is corrupt."""
     with path.open("rb") as file:
         return BackupReader(file).verify()
 
@@ -99,9 +99,9 @@ def _discard(path: Path, also_itself: bool) -> None:
 def _install(
     directory: DataDirectory, backup: BackupReader, progress: Callable[[int], None]
 ) -> None:
-    """Replace the directory's state with the backup's.
+    """Replace the directory's state with the state in the backup.
 
-    Raises BackupDamaged or SnapshotRejected.
+    Raises BackupDamaged if the file is corrupt, or SnapshotRejected if the store refuses its data.
     """
     writer = directory.state.snapshot_writer()
     try:

@@ -1,10 +1,12 @@
 """Invalidates the lock holders and workers in a restored or recovered state.
 
-The state may predate these processes' latest actions.  If they are still running, their old keys
-would give them back their locks and partitions, with stale fencing tokens.  So their leases are
-revoked.  However, a process may not notice the revocation until its lease's TTL has passed.  Each
-lease is therefore replaced by a placeholder with the same TTL, which no client knows or renews.
-The placeholder's keys keep other processes waiting until it expires.
+A restored state can be out of date: it may list a process as the owner of a lock or partition that
+the process has since lost.  If that process is still running, it would become the owner again, with
+a stale fencing token.  To prevent this, the owners' leases are revoked.
+
+However, a process may not notice the revocation until its lease's TTL has passed.  Each lease is
+therefore replaced by a placeholder lease with the same TTL, which no client knows or renews.  The
+keys attached to the placeholder keep other processes waiting until it expires.
 """
 
 from __future__ import annotations
@@ -39,10 +41,10 @@ from uring.core.recipes.timers import ClaimInfo, Keys
 
 
 def replace_owners(state: Readable, transaction: Transaction, revision: int) -> int:
-    """Replace each owner's lease with a placeholder, and return the last revision used.
+    """Replace each owner's lease with a placeholder lease, and return the last revision used.
 
-    The changes use the revisions after ``revision``.  They aren't recorded in the history, so the
-    caller must skip those revisions.
+    The changes use the revisions after ``revision``.  They aren't recorded in the change history,
+    so the caller must advance the revision counter past them.
     """
     replacement = _Replacement(transaction, Batch(revision, RULES, Work()))
     partitions = list(_all_partitions(state))
@@ -65,8 +67,9 @@ def replace_owners(state: Readable, transaction: Transaction, revision: int) -> 
 
 
 def _stands_for_holder(name: bytes, lease: int) -> bool:
-    """Return whether the key ``name`` marks ownership by a process that renews ``lease``."""
-    is_grace = kind_of(name[1:]) == "stopped"  # A stopped worker's lease is never renewed.
+    """Return whether the key ``name`` represents a running process that renews ``lease``."""
+    # A key under stopped/ belongs to a worker that has exited, so nothing renews its lease.
+    is_grace = kind_of(name[1:]) == "stopped"
     return name[:1] == CLIENT and is_running(name[1:], lease) and not is_grace
 
 
@@ -91,23 +94,24 @@ class _Replacement:
         self._new_leases[lease.id] = granted.id
 
     def store_again(self, item: KeyValue) -> None:
-        """Recreate a revoked lease's key on the placeholder lease, invalidating its old token."""
+        """Attach a revoked lease's key to the placeholder lease, with a new fencing token."""
         lease = self._new_leases[item.lease]
         if is_worker_key(item.key):
             return
         self._put(item.name, item.value, lease)
         name = item.key.rpartition(b"/")[0]
         if is_lock_key(item.key, item.lease) and not is_in_queue(name, item.key, lease):
-            # uring's clients only respect an etcd client's lock key if its name contains its lease
-            # ID.  The old name doesn't match the placeholder lease, so add a key that does.
+            # The key is an etcd client's lock key.  uring's clients only respect such a key if its
+            # name contains the ID of its lease.  The name still has the revoked lease's ID, so add
+            # a second key that is named after the placeholder lease.
             self._put(CLIENT + lock_key(name, lease), item.value, lease)
 
     def claim_again(self, item: KeyValue) -> None:
-        """Recreate a timer's claim, so that its old fencing token is rejected.
+        """Recreate a worker's claim on a timer, so that the claim's old fencing token is rejected.
 
-        This also makes the claim newer than its worker's recreated key, so it stays valid for as
-        long as that key exists.  The claim's slot is recreated too, because it must have the same
-        revision as the claim.
+        The new claim is also newer than the worker's recreated key, so the claim stays valid for as
+        long as that key exists.  If the claim occupies a concurrency slot, the slot's key is
+        recreated too, because it must have the same revision as the claim.
         """
         if (claim := ClaimInfo.decode(item.value)) is None:
             return
@@ -121,9 +125,10 @@ class _Replacement:
         self._put(item.name, item.value)
 
     def reserve_partitions(self, found: Partitions) -> None:
-        """Keep each worker's partitions reserved for a grace period, as for a stopped worker.
+        """Keep each worker's partitions reserved for a grace period, as if the worker had stopped.
 
-        A worker that has finished its work ends the wait by deleting its key under ``stopped/``.
+        A worker can end the grace period early, once it has finished its work, by deleting its key
+        under ``stopped/``.
         """
         waiting: dict[int, int] = {}
         for each in found.owned:

@@ -44,8 +44,8 @@ def reachable(path: Path) -> Iterator[Path]:
     """Yield an alias for ``path`` that still works after root switches to another user.
 
     systemd keeps the data of DynamicUser services in /var/lib/private, which only root can enter.
-    The alias goes through /proc/self/fd instead.  Exception messages are rewritten to show the
-    original path.
+    The alias is a path under /proc/self/fd, so it needs no access to the parent directories.  In
+    exception messages, the alias is replaced with the original path.
     """
     if os.geteuid() != 0 or not path.exists() or not os.path.exists("/proc/self/fd"):
         yield path

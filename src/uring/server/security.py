@@ -29,7 +29,8 @@ class Security:
     https: dict[str, ClientTls]
     """The client-facing TLS configuration of each endpoint that uses TLS."""
     _versions: dict[ClientTls | PeerTls, object] = field(factory=dict, init=False)
-    """The versions of each configuration's files when last loaded, used to detect changes."""
+    """The file versions that each TLS configuration was last loaded from.  :meth:`reload` compares
+    them with the current versions to detect changed files."""
 
     def __attrs_post_init__(self) -> None:
         self._versions.update({tls: file_versions(*tls.files.paths) for tls in self.all_tls})
@@ -92,8 +93,8 @@ def secure(settings: Settings, reactor: Any) -> Security:
     for endpoint in settings.endpoints:
         files = listener(reactor, endpoint).files if endpoint.startswith("ssl:") else None
         if files is not None:
-            # Prefer HTTP/1.1 in ALPN. gRPC clients offer only HTTP/2, so a client that offers both
-            # wants the JSON API.
+            # List HTTP/1.1 before HTTP/2 in ALPN.  A client that offers both protocols wants etcd's
+            # JSON API, because gRPC clients offer only HTTP/2.
             http2 = (b"h2",) if endpoint == settings.etcd else ()
             files = evolve(files, authorities=settings.client_ca)
             https[endpoint] = ClientTls(files, (b"http/1.1", *http2), endpoint == settings.http)
@@ -113,7 +114,7 @@ def _without_tls(settings: Settings, https: dict[str, ClientTls]) -> list[str]:
 
 def _peer_tls(settings: Settings) -> PeerTls | None:
     if settings.peer_ca is None or settings.peer_cert is None or settings.peer_key is None:
-        return None  # Option validation ensures that all three are set or none.
+        return None  # Option validation ensures that either all three options are set or none is.
     files = Files(settings.peer_cert, settings.peer_key, authorities=settings.peer_ca)
     return PeerTls(settings.node_id, files)
 

@@ -46,7 +46,8 @@ from uring.server.startup_checks import open_data
 
 HAND_OVER_SECONDS = 1.0
 ARCHIVE_STOP_SECONDS = 5.0
-"""How long shutdown waits for the backup thread, whose disk may hang."""
+"""How long shutdown waits for the backup thread.  The wait is limited because the backup disk may
+hang."""
 
 
 class NodeService(ApiService):
@@ -218,7 +219,8 @@ class NodeService(ApiService):
     def _withdraw(self, node: Node, mesh: Mesh, evidence: str) -> None:
         """Disconnect from the cluster because this node's log has diverged.
 
-        If this node is a clone of another, its connections would keep displacing the original's.
+        This node may be running on a copy of another node's data directory.  If it stayed
+        connected, its connections would keep replacing those of the original node.
         """
         node.withdraw(evidence)
         mesh.stop()
@@ -281,12 +283,12 @@ APPLY_BYTES = 256 * 1024
 """The maximum size of the log entries that are read and applied in one batch."""
 APPEND_BYTES = 512 * 1024
 INFLIGHT_BYTES = 2 << 20
-"""The maximum size of the entries in one message to a follower (APPEND_BYTES) and in all
-unacknowledged messages (INFLIGHT_BYTES).  Processing entries blocks the reactor on both nodes: 16
-MB took 130 ms on a leader and 450 ms on a follower."""
+"""APPEND_BYTES limits the size of the log entries in one message to a follower.  INFLIGHT_BYTES
+limits their total size in all unacknowledged messages.  Both are small because processing entries
+blocks the reactor: 16 MB took 130 ms on a leader and 450 ms on a follower."""
 TICK_SECONDS_MAX = 0.05
-"""The target length of a Raft tick.  Ticks shorter than the heartbeat interval allow more distinct
-randomized election timeouts, which makes split votes less likely."""
+"""The target length of a Raft tick.  Election timeouts are a random number of ticks, so shorter
+ticks make it less likely that two nodes time out together and split the vote."""
 
 
 def tick_seconds(settings: Settings) -> float:
@@ -306,8 +308,8 @@ def raft_settings(settings: Settings, directory: DataDirectory) -> RaftSettings:
         max_append_bytes=APPEND_BYTES,
         max_inflight_bytes=INFLIGHT_BYTES,
         max_committed_bytes_per_ready=APPLY_BYTES,
-        # All uncommitted entries may have to be written to the journal in one batch, so they must
-        # fit in it.
+        # Keep this limit well below the journal's size, because all uncommitted entries may have to
+        # be written to the journal in one batch.
         max_uncommitted_bytes=directory.log.journal.file.size // 4,
         applied=directory.state.applied_index,
     )

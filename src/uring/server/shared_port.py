@@ -71,9 +71,10 @@ class ProtocolDetector(Protocol):
             self._accept_client()
 
     def _accept_client(self) -> None:
-        """Accept a client connection, or queue it if this reactor iteration's budget is spent.
+        """Accept a client connection, or queue it if clients have used up their reactor time.
 
-        Accepting counts against the budget because a TLS handshake takes a millisecond.
+        Accepting a connection counts toward the clients' time budget for this reactor iteration,
+        because a TLS handshake takes a millisecond.
         """
         self._decided()
         turns = self._factory.turns
@@ -134,10 +135,10 @@ class HttpsFactory(TLSMemoryBIOFactory):
 
 
 class _WithoutAlpn(Factory):
-    """Wraps a site to hide its ALPN support from Twisted.  Our TLS context already sets up ALPN.
+    """Hides a site's ALPN support from Twisted, because our TLS context already sets up ALPN.
 
-    Twisted before version 26 would otherwise modify the context for every connection, and pyOpenSSL
-    doesn't allow modifying a context that is in use.
+    Without this wrapper, Twisted before version 26 would modify the TLS context for every
+    connection.  pyOpenSSL doesn't allow modifying a context that is in use.
     """
 
     def __init__(self, site: Any) -> None:
@@ -201,8 +202,9 @@ class PeerOrHttpFactory(Factory):
         return protocol
 
     def _count_client(self, address: IAddress | None, transport: Any) -> bool:
-        """Count a client connection until it closes.  Return False if its address is at
-        the limit.
+        """Count a new connection against the per-address limit until the connection closes.
+
+        Return False if the client's address is already at the limit.
         """
         host = getattr(address, "host", None)
         if host is None:  # a Unix socket

@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 TEXT_BYTES_MAX = 1024
-"""The maximum size of a command or path.  Nodes send these to each other every second."""
+"""The maximum size of a start command or a data directory path.  The size is limited because nodes
+send both to each other every second."""
 
 
 def start_command(words: Sequence[str]) -> str:

@@ -40,9 +40,10 @@ _log = Logger(namespace="uring.store")
 
 
 def open_data(settings: Settings) -> DataDirectory:
-    """Open a node's data directory, converting it from format 1 if necessary.
+    """Open a node's data directory, converting it from the old format 1 if necessary.
 
-    Raises DirectoryError or ValueError.
+    Raises DirectoryError or ValueError if this node can't use the directory, for example because it
+    is locked or needs a newer release.
     """
     path = Path(settings.data_dir)
     size = settings.journal_mb << 20
@@ -67,7 +68,7 @@ def open_data(settings: Settings) -> DataDirectory:
 
 
 def conversion_problem(path: Path, node_id: int) -> str | None:
-    """Return why converting a format 1 directory would fail, or None.  Doesn't modify it."""
+    """Return why converting a format 1 directory would fail, or None.  Changes no files."""
     if not has_format_1(path):
         return None
     from uring.raft_node.format1 import directories
@@ -104,10 +105,10 @@ def problems(
 ) -> list[str]:
     """Return a one-line message for each reason why a node with these settings wouldn't work.
 
-    ``warn`` is called for issues that may or may not be problems, depending on the clients.
-
-    It isn't a problem if a node with the same settings is already running.  When run as root, the
-    checks run as the data directory's owner, because that is the user the node runs as.
+    ``warn`` is called for certificate issues that only affect some clients.  If a node with the
+    same settings is already running, its use of the ports and the data directory isn't reported.
+    When run as root, the checks switch to the data directory's owner, because the node runs as that
+    user.
     """
     path = Path(settings.data_dir).absolute()
     existing = _existing(path)
@@ -169,13 +170,17 @@ class _Checks:
 
     def certificates(self) -> None:
         security = secure(self.settings, self.reactor)
-        # An address that can't be advertised is reported by a separate check.
+        # Ignore the ValueError for an address that can't be advertised, because a separate check
+        # reports it.
         with suppress(ValueError):
             for objection in objections(self.settings, security):
                 (self.problems.append if objection.is_certain else self.warn)(objection.text)
 
     def open_data(self, path: Path, existing: Path) -> None:
-        """Check that the data directory opens, or that a temporary one can be created there."""
+        """Check that the data directory can be opened.
+
+        If there is no data yet, check that a temporary data directory can be created instead.
+        """
         holder = self._machine.lock_holder(path / LOCK)
         if holder is not None and self._listens(holder, self.settings.endpoint):
             self._running = holder
@@ -200,7 +205,7 @@ class _Checks:
         """Check that all endpoints can be bound at the same time."""
         ports: list[IListeningPort] = []
         for endpoint in self.settings.endpoints:
-            # Systemd passes this socket only to the service itself.
+            # Skip sockets from systemd's socket activation, which only the service itself receives.
             if endpoint.startswith("systemd:"):
                 continue
             if self._running is None or not self._listens(self._running, endpoint):

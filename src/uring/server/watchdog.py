@@ -28,9 +28,10 @@ FRAMES = 6
 class Watchdog(TimerService):
     """Calls ``on_hang`` if the reactor makes no progress for ``checks`` consecutive checks.
 
-    It counts checks rather than elapsed time, so that a suspended process isn't mistaken for a hung
-    one.  Applying a very large log entry, which earlier releases could write, blocks the reactor
-    but counts as progress.
+    The watchdog counts checks rather than elapsed time, so that a suspended process isn't mistaken
+    for a hung one.  A blocked reactor isn't considered hung while the ``progress`` counter
+    increases.  That happens when the node applies a very large log entry, which earlier releases
+    could write.
     """
 
     def __init__(
@@ -40,7 +41,7 @@ class Watchdog(TimerService):
         checks: int = HANG_SECONDS,
         progress: Callable[[], int] = lambda: 0,
     ) -> None:
-        """Both callbacks are called from the watchdog thread.
+        """``on_hang`` and ``progress`` are both called from the watchdog thread.
 
         ``on_hang`` receives a message and must exit the process.  ``progress`` returns a counter
         that increases while useful work is being done.
@@ -73,7 +74,7 @@ class Watchdog(TimerService):
             self.check()
 
     def check(self) -> None:
-        """Count consecutive checks without progress, and report a hang at the limit."""
+        """Call ``on_hang`` if this is the ``checks``-th consecutive check without progress."""
         done = self._progress()
         self._missed = 0 if self._has_run or done != self._done else self._missed + 1
         self._has_run = False

@@ -6,6 +6,6 @@ Start with ``site.py``.  Every request reaches the node through
 
 import os
 
-# Enable autobahn's native extension, which triples the message rate.  Autobahn only reads this
-# variable when it is imported.
+# Enable autobahn's native extension, which triples the WebSocket message rate.  The variable is set
+# here because autobahn only reads it at import time.
 os.environ.setdefault("AUTOBAHN_USE_NVX", "1")

@@ -31,8 +31,8 @@ PUBLIC = frozenset(
 """The paths that don't require a token."""
 
 STATUS = b"/status"
-"""The status path.  It needs no token on a node that isn't a cluster member, because such a node
-can't verify tokens but must be able to report what is wrong."""
+"""The path of the status endpoint.  A node that isn't a cluster member serves it without a token.
+Such a node can't verify tokens, but must still be able to report what is wrong."""
 
 PROBES = frozenset((b"/livez", b"/readyz"))
 """The health probes, which don't require a client certificate on the --http port."""
@@ -61,7 +61,7 @@ def is_about_the_node(request: Any) -> bool:
 
 @frozen(eq=False)
 class TokenRoutes:
-    """The engine restricted to one token's permissions, and the REST resources built on it."""
+    """A view of the engine that enforces one token's permissions, and the routes that use it."""
 
     guard: Guard
     keys: Keys
@@ -77,10 +77,10 @@ class Authenticator:
     clock: Any
     make_routes: MakeRoutes
     public: TokenRoutes = field(init=False)
-    """Serves public paths without authentication."""
+    """The routes for the paths in PUBLIC, which need no authentication."""
     anonymous: TokenRoutes = field(init=False)
-    """Serves requests that have no token.  It allows everything while the cluster has no tokens,
-    and nothing once it has one."""
+    """The routes for requests without a token.  They allow every request while the cluster has no
+    tokens, and reject every request once a token exists."""
     _guards: TokenGuards = field(init=False)
     _by_token: dict[Token, TokenRoutes] = field(factory=dict, init=False)
 
@@ -92,9 +92,10 @@ class Authenticator:
         self.engine.access.on_change.append(self._drop_removed_tokens)
 
     def authenticate_request(self, request: Any) -> TokenRoutes:
-        """Return the routes for ``request``.
+        """Return the routes for ``request``, based on its token or client certificate.
 
-        Raises Unauthorized, TooManyFailures or Unavailable.
+        Raises Unauthorized if credentials are required but missing.  A token is checked as in
+        :meth:`authenticate`, which raises the same errors.
         """
         if request.path in PUBLIC or (request.path == STATUS and not self.engine.is_member):
             return self.public
@@ -116,27 +117,37 @@ class Authenticator:
         return self.authenticate_header(given[0].decode("latin-1"), address)
 
     def authenticate_certificate(self, name: str | None) -> TokenRoutes:
-        """Return the routes for a client that sent no token.  See :func:`certificate_name`."""
+        """Return the routes for a client that sent no token.
+
+        ``name`` is the name in the client's certificate (see :func:`certificate_name`), or None.
+        """
         return self._routes_of(self._guards.for_certificate(name).token)
 
     def authenticate_header(
         self, authorization: str | None, address: str, transport: Any = None
     ) -> TokenRoutes:
-        """Return the routes for an Authorization header.  Raises like :meth:`authenticate`."""
+        """Return the routes for an Authorization header, or for the certificate if it is None.
+
+        Raises the same errors as :meth:`authenticate`.
+        """
         if authorization is None or not self.engine.access.required:
             return self.authenticate_certificate(certificate_name(transport))
         return self._routes_of(self._guards.for_header(authorization, address).token)
 
     def authenticate(self, text: str, address: str) -> TokenRoutes:
-        """Return the routes for a token.  Raises Unauthorized, TooManyFailures or Unavailable."""
+        """Return the routes for the token ``text``, sent by a client at ``address``.
+
+        Raises Unauthorized if the token is invalid, TooManyFailures if the address has sent too
+        many invalid tokens, or Unavailable if this node can't verify tokens at the moment.
+        """
         return self._routes_of(self._guards.authenticate(text, address).token)
 
     def is_unknown(self, request: Any) -> bool:
         """Return whether ``request`` needs a token but has none that this node recognizes.
 
-        The token may have just been created on another node, so the caller should catch up before
-        rejecting it.  This includes a WebSocket handshake without a token, which may follow in a
-        message.
+        The token may have just been created on another node, so the caller should wait for this
+        node to catch up before rejecting the request.  The result is also True for a WebSocket
+        handshake without a token, because the client may send its token in a later message.
         """
         if request.path in PUBLIC or not self.engine.access.required:
             return False
@@ -144,10 +155,11 @@ class Authenticator:
         return self.keys_of(given[0], request.transport) is None
 
     def keys_of(self, authorization: bytes, transport: Any = None) -> Keys | None:
-        """Return the key routes for an Authorization header, or if it is empty, the certificate.
+        """Return the single-key routes for a request on the HTTP fast path.
 
-        Return None if authentication fails for any reason.  The request then takes the regular
-        path, where :meth:`authenticate_request` rejects it.
+        The client is identified by the ``authorization`` header, or by its certificate if the
+        header is empty.  Return None if authentication fails for any reason.  The request then goes
+        to twisted.web, where :meth:`authenticate_request` rejects it.
         """
         access = self.engine.access
         if not access.is_current:

@@ -86,8 +86,8 @@ class Root(Resource):
                 return rendered
             request.setHeader(b"Upgrade", b"websocket")
             return refuse(request, _NO_SOCKET)
-        # Twisted treats the whole path as consumed by this leaf resource.  Reset it so that klein
-        # can route it.
+        # Twisted has already consumed the whole path, because this resource is a leaf.  Reset
+        # ``prepath`` and ``postpath`` so that klein can route the request.
         request.postpath = request.path.split(b"/")[1:]
         request.prepath = []
         return routes.rest.render(request)
@@ -144,7 +144,8 @@ class UringSite(Site):
         self.channels: set[UringChannel] = set()
         self.overflow = OverflowFactory(self)
         self.now: float = self.clock.seconds()
-        """The time of the last sweep.  This cached time is precise enough for long timeouts."""
+        """The time at which :meth:`_sweep` last checked the timeouts.  Connections use it as the
+        current time, because it is precise enough for long timeouts."""
         self._heads: dict[int, bytes] = {}
         """The cached status line and common headers for each status code.  Cleared every second."""
         self._sweeping: Any = None
@@ -171,8 +172,9 @@ class UringSite(Site):
         return b"%b%b\r\n%b" % (head, b"".join(fields), response.body)
 
     def log(self, request: Any) -> None:
-        """Count the response instead of logging it, which would take a fifth of a small
-        GET's time.
+        """Count the response's status code instead of writing an access log line.
+
+        Logging would take a fifth of the time needed for a small GET request.
         """
         self.count(request.code)
 
@@ -215,13 +217,13 @@ class _ProbesChannel(UringChannel):
         return _NO_CERTIFICATE if certificate_name(self.transport) is None else None
 
     def _serve_plain(self, data: bytes) -> bytes:
-        # Without a certificate, skip the fast parser.  It would bypass Root, which rejects the
-        # request.
+        # If the client has no certificate, skip the fast parser.  The request must go through the
+        # Root resource, which rejects everything but health probes.
         return data if self.refusal else super()._serve_plain(data)
 
 
 class SiteFactory(Factory):
-    """Accepts connections on an additional port.  They count toward ``site``'s limits."""
+    """Accepts connections on an additional port, and counts them toward ``site``'s limits."""
 
     noisy = False
     channel: type[UringChannel]

@@ -21,10 +21,10 @@ from uring.utils.reactor.http_channel import ExtensibleChannel
 from uring.utils.reactor.sockets import unsent_bytes, write_now
 
 EAGER_BYTES = 16 * 1024
-"""The most data to buffer while a request is in progress.  The connection keeps reading up to this
-amount so that it notices if the client disconnects."""
+"""The maximum number of bytes to buffer while a request is in progress.  Reading isn't paused any
+earlier, because a paused connection wouldn't notice that the client has disconnected."""
 CHUNKED_BYTES = 1024
-"""How much of a chunked body is parsed at a time.  This amount takes about 2 ms."""
+"""The number of bytes of a chunked body to parse at a time.  Parsing them takes about 2 ms."""
 ABORT_SECONDS = 15.0
 """How long an idle connection gets to close gracefully before it is aborted."""
 
@@ -48,9 +48,10 @@ class UringChannel(ExtensibleChannel):
     _asking = False
     """Whether a plain (fast path) request is waiting for its response."""
     _serving = False
-    """Whether :meth:`_serve_plain` is running.  Prevents reentrant parsing."""
+    """Whether :meth:`_serve_plain` is running.  The flag prevents reentrant parsing when a response
+    is sent synchronously."""
     _queued = False
-    """Whether parsing is postponed because the reactor iteration's time budget was spent."""
+    """Whether parsing is postponed because clients have used up this reactor iteration's time."""
     _unread: bytes | bytearray = b""
     """Received data that hasn't been parsed yet, because the previous request is still in progress,
     parsing is postponed, or the request is incomplete."""
@@ -72,18 +73,19 @@ class UringChannel(ExtensibleChannel):
     def linger(self) -> None:
         """Half-close the connection and discard any further input (RFC 9112, 9.6).
 
-        Closing a socket that has unread data could make the client's kernel discard the response.
-        :meth:`check` closes the connection if the client doesn't.
+        Fully closing a socket that has unread data could make the client's kernel discard the
+        response.  If the client doesn't close its side, :meth:`check` closes the connection after a
+        timeout.
         """
         self.lingering = True
         transport: Any = self.transport
         transport.loseWriteConnection()
 
     def taken_over(self) -> None:
-        """Drop all references after the connection has been upgraded to a WebSocket.
+        """Drop references to this channel after its connection has been upgraded to a WebSocket.
 
-        Otherwise, reference cycles from thousands of connections would cause a long garbage
-        collection pause.
+        Otherwise, each upgrade would leave a reference cycle, and collecting thousands of cycles
+        would cause a long pause.
         """
         self.site.channels.discard(self)
         self.requests.clear()
@@ -106,7 +108,8 @@ class UringChannel(ExtensibleChannel):
             self._unread = bytearray(data)
             self._read_little()
             return
-        # Twisted.web buffers the data until it has finished the current request.
+        # While twisted.web is handling a request, pass the data on.  It buffers the data until that
+        # request is finished.
         if self.is_handling_request:
             super().dataReceived(data)
             return
@@ -120,7 +123,7 @@ class UringChannel(ExtensibleChannel):
             turns.leave()
 
     def _queue(self, data: bytes, is_new: bool) -> None:
-        """Buffer ``data``, and parse it when the scheduler next runs this client."""
+        """Buffer ``data``, and parse it later, after other clients have been served."""
         self._unread = bytearray(data)
         self._queued = True
         self._read_little()
@@ -141,7 +144,7 @@ class UringChannel(ExtensibleChannel):
         super().dataReceived(data)
 
     def _serve_plain(self, data: bytes) -> bytes:
-        """Serve the plain requests at the start of ``data``, and return the rest for twisted.web.
+        """Serve the fast-path requests at the start of ``data``; return the rest for twisted.web.
 
         If the rest can't be processed yet, buffer it in ``_unread`` and return ``b""``.
         """
@@ -233,8 +236,9 @@ class UringChannel(ExtensibleChannel):
             return False
 
     def rawDataReceived(self, data: bytes) -> None:
-        # Parse chunked bodies in small slices.  Each chunk costs as much as a small request, and a
-        # client can send chunks of a single byte.
+        # Parse chunked bodies in small slices, so that one client can't block the reactor.  A
+        # client can send single-byte chunks, and each chunk costs as much CPU time as a small
+        # request.
         is_chunked = self.length is None and not self.is_handling_request
         size = CHUNKED_BYTES if is_chunked else len(data)
         super().rawDataReceived(data[:size])
@@ -242,7 +246,8 @@ class UringChannel(ExtensibleChannel):
         announced = self.announced_chunk_bytes
         if announced > self.site.limits.body_bytes and not self.requests[-1].refused:
             self.requests[-1].refuse_body()
-        # Twisted has buffered data that follows the body.  Append to it to preserve the order.
+        # If Twisted has buffered data that follows the body, append the rest of ``data`` to that
+        # buffer, so that the bytes stay in order.
         if self.unparsed:
             self.unparsed += data[size:]
         elif len(data) > size:

@@ -78,9 +78,10 @@ class PlainParser:
     def _fields(
         self, data: bytes, start: int, is_ours: Callable[[str], bool]
     ) -> tuple[bytes, int, bytes] | None:
-        """Return (raw headers, Content-Length, Authorization), or None if they aren't plain.
+        """Return (raw headers, Content-Length, Authorization) for the headers at ``start``.
 
-        The raw headers include the terminating blank line.
+        The raw headers include the terminating blank line.  Return None if the headers are
+        incomplete or the request must be left to twisted.web.
         """
         fields: dict[bytes, bytes] = {}
         position = start

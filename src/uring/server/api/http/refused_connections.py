@@ -18,8 +18,8 @@ from uring.errors import Overloaded
 from uring.server.api.http.connection import UringChannel
 
 CONNECTIONS_MAX = 32
-"""The maximum number of over-limit connections, which use the node's reserved file descriptors.  A
-further connection closes the oldest one."""
+"""The maximum number of over-limit connections that are kept open.  When another one arrives, the
+oldest is closed.  The number is small because they use the node's reserved file descriptors."""
 WARNING_SECONDS = 60.0
 
 _log = Logger(namespace="uring.http")
@@ -33,7 +33,7 @@ class _OverflowChannel(UringChannel):
         return False
 
     def _serve_plain(self, data: bytes) -> bytes:
-        return data  # Skip the fast parser, which would bypass the refusal.
+        return data  # Skip the fast parser, which would serve the request instead of refusing it.
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self.site.overflow.channels.pop(self, None)

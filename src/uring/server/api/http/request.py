@@ -27,8 +27,8 @@ CORS_HEADERS = (
 # Control characters that are invalid in a header.  Autobahn treats some as line breaks.
 _FORBIDDEN = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 _NEXT_LINE = b"\x85"
-"""A byte that autobahn treats as a line break (NEL in Latin-1).  It can't simply be forbidden,
-because it also occurs in the UTF-8 encoding of letters such as "Å"."""
+"""A byte that autobahn treats as a line break (NEL in Latin-1).  Unlike the bytes in _FORBIDDEN, it
+is allowed as part of valid UTF-8, because it occurs in letters such as "Å"."""
 
 _LOCAL = frozenset({"localhost", "127.0.0.1", "::1"})
 _HOST = re.compile(r"(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(?::([0-9]{1,5}))?", re.IGNORECASE)
@@ -106,8 +106,8 @@ class UringRequest(Request):
             # The target is in absolute form, as sent to proxies (RFC 9112, 3.2.2).
             self.authority, _, rest = path.partition(b"://")[2].partition(b"/")
             path = b"/" + rest
-        # Remove Content-Type so that Twisted skips form parsing, which takes a quarter of a POST's
-        # time.
+        # Remove Content-Type so that Twisted doesn't parse the body as a form.  Form parsing takes
+        # a quarter of the time needed for a POST request.
         self.requestHeaders.removeHeader(b"content-type")
         super().requestReceived(command, path, version)
 
@@ -127,7 +127,10 @@ class UringRequest(Request):
             super().process()
 
     def _hide_from_autobahn(self) -> None:
-        """Remove headers that autobahn would split at a NEL byte.  It only needs ASCII headers."""
+        """Remove headers that contain a NEL byte, which autobahn would take for a line break.
+
+        The WebSocket handshake only needs ASCII headers, so it is unaffected.
+        """
         for name, values in list(self.requestHeaders.getAllRawHeaders()):
             if any(_NEXT_LINE in value for value in values):
                 self.requestHeaders.removeHeader(name)

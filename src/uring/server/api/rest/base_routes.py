@@ -36,7 +36,10 @@ class Routes:
     app = RouteTable()
 
     async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:
-        """Execute ``arguments`` and respond.  If given, ``status`` overrides the success status."""
+        """Execute the operation ``arguments``, and return its result as a JSON response.
+
+        If ``status`` is given, it replaces the HTTP status code of a successful response.
+        """
         if isinstance(arguments, Task):
             outcome = await self.outcome(request, arguments)
         elif isinstance(arguments, Read):
@@ -66,12 +69,12 @@ def is_stale(request: Request) -> bool:
 
 
 def body(request: Any, shape: type[T]) -> T:
-    """Decode the request body into the type ``shape``.  Raises BadRequest."""
+    """Decode the request body into the type ``shape``.  Raises BadRequest if it is invalid."""
     return decode(request.content.read(), shape)
 
 
 def shielded(change: Deferred[T]) -> Deferred[T]:
-    """Return a Deferred for ``change``'s result that can be cancelled without cancelling it."""
+    """Return a new Deferred with ``change``'s result.  Cancelling it leaves ``change`` running."""
     answer: Deferred[T] = Deferred()
     change.addBoth(answer.callback)
     return answer

@@ -1,11 +1,12 @@
 """Conditional requests: If-Match, If-None-Match and Idempotency-Key.
 
 A key's ETag is the revision of its last change.  A write with ``If-Match: "17"`` only succeeds if
-the key is still at revision 17.  ``If-Match: *`` requires that the key exists, and ``If-None-Match:
-*`` that it doesn't (RFC 9110, 13.1).
+the key is still at revision 17.  With ``If-Match: *``, the key must exist.  With ``If-None-Match:
+*``, the key must not exist (RFC 9110, 13.1).
 
-An ``Idempotency-Key`` lets a client retry a request whose outcome is unknown.  Adding an
-``Idempotency-Stamp`` keeps the retry safe no matter how late a duplicate arrives.
+An ``Idempotency-Key`` lets a client retry a request whose outcome is unknown.  If the client also
+sends an ``Idempotency-Stamp`` (a number from GET /stamp), the retry is safe no matter how late a
+duplicate arrives.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class Conditions(Struct, frozen=True):
 
 
 def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
-    """Parse the conditional headers of a write request.  Raises BadRequest."""
+    """Parse a write's conditional headers.  Raises BadRequest if a header is invalid."""
     once = _single(headers, b"idempotency-key")
     if once is not None and not 0 < len(once.encode()) <= ONCE_KEY_BYTES_MAX:
         raise BadRequest(f"an Idempotency-Key must have 1 to {ONCE_KEY_BYTES_MAX} bytes")
@@ -68,9 +69,9 @@ def parse_conditions(headers: Headers, lease: int = 0) -> Conditions:
 
 
 def parse_call(headers: Headers) -> Call | None:
-    """Return the request's idempotency key and stamp as a Call, or None if it has no stamp.
+    """Return the Idempotency-Key and Idempotency-Stamp headers as a Call.
 
-    Raises BadRequest.
+    Return None if there is no Idempotency-Stamp.  Raises BadRequest if a header is invalid.
     """
     stamp = _stamp(headers)
     return None if stamp is None else call_of(_single(headers, b"idempotency-key"), stamp)
@@ -93,7 +94,8 @@ def _single(headers: Headers, name: bytes) -> str | None:
 def is_unchanged(headers: Headers, found: KeyValue) -> bool:
     """Return whether If-None-Match matches the key's current revision.
 
-    This uses weak comparison (RFC 9110, 13.1.2), because a compressing proxy adds W/ to ETags.
+    The ``W/`` prefix is ignored (weak comparison, RFC 9110, 13.1.2), because a proxy that
+    compresses responses adds it to ETags.
     """
     known = headers.getRawHeaders(b"if-none-match", [])
     tags = {

@@ -199,8 +199,10 @@ class JobCollector(Collector):
         yield from self._activities()
 
     def _activities(self) -> Iterator[core.Metric]:
-        """Yield activity metrics, only for the timer sets in ``timers``, which the caller
-        may read.
+        """Yield the attempt, delay and backlog metrics of the timer sets in ``timers``.
+
+        Other sets in ``activities`` are left out, because the client may not be allowed to read
+        them.
         """
         text = "Attempts that have succeeded or failed"
         attempts = core.CounterMetricFamily(

@@ -120,10 +120,10 @@ class Rest(
         return sized(request, CONTENT_TYPE, text)
 
     async def _measure(self, task: ReadingTask) -> list[dict[str, Any]]:
-        """Return the list that ``task`` reads, or an empty list if this node is a follower.
+        """Return the list that ``task`` reads for /metrics, or an empty list on a follower.
 
-        Only the leader and etcd gateways report these metrics, because a follower's read might
-        block.
+        A read on a follower might block.  These metrics are therefore only reported by the leader
+        and by gateways (servers that run with --engine).
         """
         status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:

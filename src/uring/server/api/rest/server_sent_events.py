@@ -23,7 +23,10 @@ from uring.server.api.rest.parameters import parse_query
 
 
 def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:
-    """Respond with an event stream.  The Deferred fires when it ends.  Raises UringError."""
+    """Respond with an event stream, and return a Deferred that fires when the stream ends.
+
+    Raises UringError if the watch can't be started, for example because a parameter is invalid.
+    """
     arguments = parse_query(request.uri, WatchArguments, strict=True)
     watch = _resumed(request, arguments.channel, make_watch(arguments))
     if request.method == b"HEAD":
@@ -45,8 +48,8 @@ def _resumed(request: Request, channel: str, watch: Watch) -> Watch:
     if not (text.isascii() and text.isdecimal() and int(text[:20]) < (1 << 63) - 1):
         raise BadRequest("Last-Event-ID must be a revision, an integer from 0")
     # A reconnecting browser resumes after the last event it received, instead of starting over.
-    # Events on the "uring" channel have no IDs, so an ID sent for that channel belongs to another
-    # stream and is ignored.
+    # The exception is the "uring" channel, whose events have no IDs.  There, a Last-Event-ID must
+    # come from a different stream, so it is ignored.
     start = watch.start if channel == "uring" else int(text) + 1
     return evolve(watch, start=start, begins_with_snapshot=False)
 
@@ -82,8 +85,9 @@ class EventStream:
         if self._over:
             return False
         parts = []
-        # Put the ID only on each revision's last event.  Otherwise, a client that resumes after
-        # that ID could miss the rest of the revision.
+        # An event's ID is its revision, and a client resumes at the next revision.  So only the
+        # last event of each revision gets an ID.  Otherwise, a client that reconnects could miss
+        # the rest of a revision's events.
         last = last_of_revisions(batch)
         for notification in batch:
             texts = event_texts(self.channel, notification)

@@ -216,8 +216,9 @@ class Keys(Resource):
         swap = kv.Cas(key[1:].decode(), given.store, given.check)
         command = swap.command()
         if is_old and given.check is not None:
-            # Negate the comparison and swap the branches. "!=" is false for a missing key, so the
-            # write also happens in that case.
+            # On the legacy path, the swap must also succeed if the key is missing.  Any comparison
+            # of a missing key's value is false, so test for "!=" and move the write to the
+            # ``otherwise`` branch.
             compare = replace(command.compares[0], operator="!=")
             command = Txn((compare,), command.otherwise, command.then, command.label)
 
@@ -257,7 +258,10 @@ def _failed(name: bytes, found: KeyValue | None) -> Response:
 
 
 def _is_cas(path: bytes) -> bool:
-    """Return whether ``path`` is a compare-and-swap.  A key ending in /cas is escaped as %2Fcas."""
+    """Return whether ``path`` ends in /cas, which requests a compare-and-swap.
+
+    To access a key whose name ends in /cas, a client writes the suffix as %2Fcas.
+    """
     return path.endswith(_CAS) and path[: -len(_CAS)] + b"/" not in PREFIXES
 
 

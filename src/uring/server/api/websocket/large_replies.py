@@ -1,6 +1,7 @@
 """Encodes and sends large replies one fragment at a time, at the pace the client reads them.
 
-Other clients are served between fragments.  This client's small replies are sent between messages.
+Other clients are served between fragments.  Small replies to the same client have to wait until the
+current large reply is complete.
 """
 
 from __future__ import annotations

@@ -27,18 +27,21 @@ _log = Logger(namespace="uring.websocket")
 
 SUBPROTOCOLS = ("uring.3", "uring.2")
 """The subprotocols for clients that multiplex all calls, watches and lease renewals over one
-connection.  Both behave the same.  The newer name tells the client that this node supports
-idempotency stamps, and that it sends unsolicited pongs while it can't read the client's pings."""
+connection.  The node treats both subprotocols the same.  Selecting "uring.3" tells the client that
+this node supports idempotency stamps, and that it sends unsolicited pongs while it can't read the
+client's pings."""
 FLUSHES_A_TURN = 500
-"""The maximum number of connections flushed per reactor iteration.  This many take about 5 ms."""
+"""The maximum number of connections whose replies are flushed in one reactor iteration.  Flushing
+this many connections takes about 5 ms."""
 TEXTS = 64
 """How many messages the fast path handles before checking whether to yield to other clients."""
 PIECE_BYTES = 1024
 """How many bytes autobahn parses before the connection checks whether to yield to other clients.
-This is about 150 pings."""
+About 150 ping frames fit in this many bytes."""
 LARGE_BACKLOGS = 4
-"""Queued large replies may total this many times the backlog limit.  They get more room because
-they pile up even when the client reads quickly."""
+"""The limit on a client's queued large replies, as a multiple of the ``backlog_bytes`` limit.
+Large replies get more room than small ones because they pile up even when the client reads quickly.
+"""
 PONG_SECONDS = 0.25
 """The interval between unsolicited pongs while the node can't read a client's pings (RFC 6455,
 section 5.5.3)."""
@@ -46,8 +49,8 @@ GOING_AWAY = 1001
 POLICY = 1008
 """WebSocket close codes (RFC 6455, section 7.4.1)."""
 CLOSE_SECONDS = 2
-"""How long to wait for the client's close frame.  Autobahn's timer may fire up to a
-second early."""
+"""How long to wait for the client's close frame.  The actual wait can be up to a second shorter,
+because autobahn's timer is imprecise."""
 
 
 @implementer(IPushProducer)
@@ -67,8 +70,8 @@ class SessionProtocol(ExtensibleProtocol):
     _full = False
     _busy = False
     _allowance = 0
-    """How many more bytes may be read while the send buffer is full.  This lets lease renewals
-    through even though the client is behind on reading replies."""
+    """How many more bytes may be read from the client while the send buffer is full.  The allowance
+    lets a client renew its leases even when it is behind on reading replies."""
     _ponged_at = float("-inf")
     _ponging: Any = None
     """The timer for the next unsolicited pong, set while the session is too busy to read."""
@@ -148,8 +151,10 @@ class SessionProtocol(ExtensibleProtocol):
             self._stop_ponging()
 
     def onCloseFrame(self, code: Any, reasonRaw: bytes) -> bool | None:
-        """Handle a close frame.  If it is invalid, send our reply before dropping the
-        connection.
+        """Handle a close frame.
+
+        If the frame is invalid, autobahn aborts the connection.  ``_is_closing_frame`` turns that
+        abort into a clean close, so that our own close frame is still sent.
         """
         self._is_closing_frame = True
         try:
@@ -193,7 +198,7 @@ class SessionProtocol(ExtensibleProtocol):
             self._queue(rest, False)
 
     def _queue(self, data: bytes, is_new: bool) -> None:
-        """Buffer ``data``, and parse it when the scheduler next runs this client."""
+        """Buffer ``data``, and parse it later, after other clients have been served."""
         self._unread = data
         self._is_queued = True
         self._regulate()
@@ -240,8 +245,8 @@ class SessionProtocol(ExtensibleProtocol):
             if turns.is_over:
                 break
         if self._missing() and self.factory.clock.seconds() >= self._ponged_at + PONG_SECONDS:
-            # On a slow link, the client's ping is stuck behind this partial frame.  Send a pong
-            # anyway, so that the client doesn't time out.
+            # A frame is only partly received.  On a slow link, the client's ping may be stuck
+            # behind that frame, so send an unsolicited pong to keep the client from timing out.
             self._pong()
         return data[position:]
 
@@ -256,9 +261,7 @@ class SessionProtocol(ExtensibleProtocol):
 
     @property
     def _is_blocked(self) -> bool:
-        """Whether small replies must wait: the send buffer is full or a large one is
-        partly sent.
-        """
+        """Whether small replies must wait, for send buffer space or for a large reply to end."""
         return self._full or self._large.is_inside_message
 
     def _reply_large(self, large: Sequence[replies.LargeReply]) -> None:
@@ -326,7 +329,7 @@ class SessionProtocol(ExtensibleProtocol):
             self.session.resume()
 
     def stopProducing(self) -> None:
-        """Do nothing. onClose() is called next and cleans up."""
+        """Do nothing, because onClose() is called next and cleans up."""
 
     def _hang_up(self, reason: str) -> None:
         self._flush()
@@ -349,9 +352,7 @@ class SessionProtocol(ExtensibleProtocol):
             ponging.cancel()
 
     def _pong(self) -> None:
-        """Send an unsolicited pong, so that the client doesn't mistake a slow node for a
-        dead one.
-        """
+        """Send an unsolicited pong, so that the client knows that a slow node is still alive."""
         self._ponged_at = self.factory.clock.seconds()
         if self.session is not None and self.session.is_multiplexed and not self._full:
             self.sendPong()
