@@ -1,8 +1,8 @@
 """Authentication for the etcd API.
 
 uring has tokens instead of users.  A client logs in with any user name and a uring token as the
-password.  It gets the same token back, and sends it with every later call.  A client that sends no
-token gets the role of its TLS certificate.
+password.  The login returns the same token, which the client then sends with every call.  A client
+that sends no token gets the role that is assigned to its TLS certificate.
 """
 
 from __future__ import annotations
@@ -30,7 +30,10 @@ class Login:
     """The connection's transport, which provides the client certificate if there is one."""
 
     async def catch_up(self) -> None:
-        """Wait for this node to catch up if its tokens may be stale.  Raises Unavailable."""
+        """Wait for this node to catch up with the cluster, if its list of tokens may be stale.
+
+        Raises Unavailable if the node can't catch up, for example because there is no leader.
+        """
         engine = self.authenticator.engine
         if not engine.is_current():
             await engine.catch_up()
@@ -38,7 +41,8 @@ class Login:
     def engine(self, token: str) -> Guard:
         """Return the engine restricted to ``token``'s permissions.
 
-        Raises EtcdError or UringError.
+        Raises EtcdError if credentials are required but missing, or UringError if the token is
+        invalid or can't be verified.
         """
         if not self.authenticator.engine.access.required:
             return self.authenticator.anonymous.guard
@@ -52,7 +56,7 @@ class Login:
     def authenticate(self, request: m.AuthenticateRequest) -> m.AuthenticateResponse:
         """Verify the password, which is a uring token, and return it as the auth token.
 
-        Raises EtcdError or UringError.
+        Raises EtcdError if the login is rejected, or UringError if the token can't be verified now.
         """
         engine = self.authenticator.engine
         if not engine.access.required:

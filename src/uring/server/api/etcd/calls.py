@@ -19,14 +19,14 @@ from uring.server.api.etcd.ranges import LargeRange
 from uring.server.api.etcd.streams import Receiver, Stream
 
 ELECTION_SECONDS = 2.0
-"""How long a call waits for a leader to be elected.  A client with a shorter timeout moves on to
-another node."""
+"""How long a call waits for a leader to be elected before it fails.  A client whose own timeout is
+shorter gives up first and tries another node."""
 
 
 async def _catch_up(login: Login, method: Method) -> None:
     """Wait until this node knows the latest tokens, unless ``method`` works without a quorum.
 
-    For calls about the node itself, the tokens that it already knows are good enough.
+    A call that only concerns this node is authenticated with the tokens that the node already has.
     """
     engine = login.authenticator.engine
     is_local = (
@@ -43,11 +43,12 @@ def _engine(login: Login, token: str, method: Method) -> Engine:
 async def respond(
     login: Login, token: str, method: Method, request: Any, is_waiting: Callable[[float], bool]
 ) -> Message | LargeRange:
-    """Execute one request and return its response.  Raises EtcdError.
+    """Execute one request and return its response.  Any failure is raised as an EtcdError.
 
-    If there is no leader, the request had no effect, so it is retried for up to ELECTION_SECONDS.
-    The server has to do this because etcd clients don't retry writes.  ``is_waiting`` takes the
-    elapsed seconds and returns whether the client still wants the response.
+    A request that fails because there is no leader has had no effect, so it is retried for up to
+    ELECTION_SECONDS.  The server does the retrying because etcd clients don't retry writes.
+    ``is_waiting`` takes the elapsed seconds and returns whether the client still wants the
+    response.
     """
     clock = login.authenticator.clock
     began = clock.seconds()
@@ -70,7 +71,7 @@ async def respond(
 
 
 async def open_stream(login: Login, token: str, method: Method, stream: Stream) -> Receiver:
-    """Start a call that streams its responses, such as Watch.  Raises EtcdError."""
+    """Start a call that streams responses, such as Watch.  Failures are raised as EtcdError."""
     try:
         catch_up = partial(_catch_up, login, method)
         await until_served(login.authenticator.engine, catch_up, stream.needs_leader)

@@ -1,6 +1,6 @@
 """etcd's Cluster service, which manages members and lists their client URLs.
 
-As in etcd, each node publishes its own client URL on startup.  It is stored in the keyspace.
+As in etcd, each node publishes its own client URL on startup.  The URLs are stored in system keys.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from uring.server.api.etcd import errors
 from uring.server.api.etcd.response_header import header
 
 _URLS = SYSTEM + b"etcd/"
-"""The prefix of the keys that hold the members' client URLs.  The member ID follows it."""
+"""The prefix of the keys that hold the members' client URLs.  Each key ends with a member ID."""
 _ASSIGNED = SYSTEM + b"etcd-id/"
 """The prefix of the empty keys that reserve the IDs assigned by MemberAdd."""
 ID_END = 1 << 63
@@ -76,8 +76,9 @@ async def member_list(engine: Engine, request: m.MemberListRequest) -> m.Members
 async def members(engine: Engine) -> tuple[m.Member, ...]:
     """Return the members that this node knows about.
 
-    If this node is a member and has a leader, first wait until its own URL is published.  Clients
-    may replace their endpoints with the URLs in this list.
+    If this node is a member and has a leader, first wait until its own client URL is published.
+    The list must include that URL, because clients may replace their endpoints with the listed
+    URLs.
     """
     own_id = engine.position().node_id
     while own_id not in (urls := _client_urls(engine)):
@@ -135,7 +136,10 @@ def _unused_id(engine: Engine) -> int:
 
 
 def _address(urls: tuple[str, ...]) -> str:
-    """Return the address from ``urls``, which must have exactly one URL.  Raises EtcdError."""
+    """Return the address in the only URL in ``urls``.
+
+    Raises EtcdError unless ``urls`` contains exactly one URL, with a valid address.
+    """
     try:
         (url,) = urls
         return check_address(urlsplit(url).netloc)
@@ -154,9 +158,9 @@ async def remove(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
 
 
 async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.MembersResponse:
-    """Validate the request without changing anything.
+    """Validate a MemberUpdate request, but don't change the member's address.
 
-    A member's new address is recorded when the member restarts and announces it.
+    No change is needed, because a member announces its new address itself when it restarts.
     """
     await engine.catch_up()
     _address(request.peerURLs)

@@ -40,9 +40,9 @@ class EtcdError(Exception):
 class KnownError(EtcdError):
     """The base class for errors that etcd itself defines.
 
-    Each error is a class rather than a shared instance.  A raised exception references every frame
-    it passed through, so a shared instance would keep those frames and their requests alive
-    forever.
+    Constants such as EMPTY_KEY are subclasses, not instances, so that each ``raise`` creates a new
+    exception.  An exception's traceback references every frame that it passed through.  A
+    module-level instance would therefore keep those frames, and their requests, in memory forever.
     """
 
     content: ClassVar[tuple[Code, str]]

@@ -52,7 +52,8 @@ class GrpcClient:
     login: Login
     progress_seconds: float
     large_ranges: DeferredLock = field(factory=DeferredLock)
-    """Allows one large range response at a time.  Held until the client has read the response."""
+    """A lock that limits the connection to one large Range response at a time.  The lock is held
+    until the client has read the response."""
 
 
 def _is_plain_get(request: RangeRequest) -> bool:
@@ -99,11 +100,11 @@ class GrpcCall(Stream):
         self._buffer = bytearray()
         """Received data that doesn't form a complete message yet."""
         self._renewals: dict[int, deque[int]] = {}
-        """The pending keep-alive requests for each lease ID.  Each entry is the value of
-        ``connection.reads`` when the request arrived."""
+        """The pending keep-alive requests for each lease ID.  A request is represented by the value
+        that the ``connection.reads`` counter had when the request arrived."""
         self._is_opening = self._method is not None and self._method.open is not None
-        """Whether the stream's receiver is still being created.  Requests are buffered
-        until then."""
+        """Whether ``_receiver``, the handler of a streaming call, is still being created.  Requests
+        are buffered until it is ready."""
         if not headers.get(b"content-type", b"").startswith(b"application/grpc"):
             why = "this port supports only gRPC over HTTP/2; send JSON over HTTP/1.1"
             self.write(NOT_GRPC, f"{why}\n".encode(), error_trailers(EtcdError(Code.UNKNOWN, why)))
@@ -163,7 +164,6 @@ class GrpcCall(Stream):
         del self._buffer[:size]
 
     def _handle(self, message: bytes) -> None:
-        """Handle a complete message."""
         assert self._method is not None
         if message[0]:
             encoding = self._metadata.get(b"grpc-encoding", b"")
@@ -188,16 +188,14 @@ class GrpcCall(Stream):
         elif self._method is _KEEP_ALIVE and len(self._renewals[request.ID]) <= REPEATS_MAX:
             self._renewals[request.ID].append(self.connection.reads)
             if not is_current(LOST_ELECTIONS):
-                # If there is still no leader, this fails and closes the stream, so that the client
-                # can renew through another node in time.
+                # The node has had no leader for a while.  If catch_up() fails too, the stream is
+                # closed, so that the client can switch to another node before its lease expires.
                 self._start(self._login.catch_up())
         else:
             self._start(self._respond(request))
 
     def _submit(self, call: SingleCommand, request: Any) -> None:
-        """A fast path for simple puts and deletes, which takes half the time of
-        :meth:`_respond`.
-        """
+        """Submit a simple put or delete.  This fast path is twice as fast as :meth:`_respond`."""
         engine = self._login.engine(self._token)
         command = call.command(request)
         self._running += 1
@@ -210,8 +208,8 @@ class GrpcCall(Stream):
         (result,) = results
         try:
             if isinstance(result, (Refused, Conflict, NoLeader)):
-                # The command had no effect.  Retry through the slow path, which waits for a leader
-                # or determines the exact etcd error.
+                # The command had no effect, so retry it through :meth:`_respond`.  That slower path
+                # waits for a leader, or works out which etcd error to return.
                 if not self.is_ended:
                     self._start(self._respond(request))
             elif isinstance(result, UringError):
@@ -224,7 +222,7 @@ class GrpcCall(Stream):
         self.connection.flush_if_idle()
 
     def _get(self, request: RangeRequest) -> None:
-        """A fast path for single-key reads, which takes a third of the time of :meth:`_respond`."""
+        """Read a single key.  This fast path is three times as fast as :meth:`_respond`."""
         engine = self._login.engine(self._token)
         query = Range(*bounds(request.key, b""))
         self._running += 1
@@ -239,8 +237,8 @@ class GrpcCall(Stream):
                 self._write(encode_found(engine, result), OK)
             elif isinstance(result, UringError) and not isinstance(result, NoLeader):
                 raise result
-            # Retry through the slow path, which waits for a leader or determines the exact etcd
-            # error.
+            # Retry the read through :meth:`_respond`.  That slower path waits for a leader, or
+            # works out which etcd error to return.
             elif not self.is_ended:
                 self._start(self._respond(request))
         except Exception as error:
@@ -259,14 +257,15 @@ class GrpcCall(Stream):
     def _run(self, result: object, work: Coroutine[Any, Any, None]) -> None:
         """Run the coroutine ``work`` until it awaits a Deferred or finishes.
 
-        This takes half as long as Deferred.fromCoroutine(), but ``work`` can't be cancelled.
+        ``result`` is the result of the Deferred that ``work`` last awaited.  Driving the coroutine
+        this way takes half as long as Deferred.fromCoroutine(), but ``work`` can't be cancelled.
         """
         try:
             if isinstance(result, Failure):
                 waiting = result.throwExceptionIntoGenerator(work)
             else:
-                # No need to send the result: the coroutine reads it from the Deferred that it
-                # awaited.
+                # ``result`` doesn't have to be sent, because the coroutine reads it directly from
+                # the Deferred that it awaited.
                 waiting = work.send(None)
         except StopIteration:
             self._finished(None)
@@ -283,11 +282,11 @@ class GrpcCall(Stream):
             self.end()
 
     async def _keep_alive(self, request: Any) -> None:
-        """Renew a lease, using one renewal for all requests that arrived before it started.
+        """Renew a lease, and answer all keep-alive requests that arrived before the renewal began.
 
-        etcd's client resends a keep-alive twice a second until it gets a response.  After a
-        failover, processing each of a large fleet's duplicates separately would make the backlog
-        grow without end.
+        etcd's client resends a keep-alive twice a second until it gets a response, so duplicates
+        pile up during a failover.  With many clients, performing a separate renewal for each
+        duplicate would make the backlog grow without limit.
         """
         waiting = self._renewals[request.ID] = deque([self.connection.reads])
         while waiting and not self.is_ended:
@@ -311,7 +310,8 @@ class GrpcCall(Stream):
                 await self._send_range(response)
                 return
             pieces = await self._encode(response)
-            # Only a read may be rejected at this point, because a write has already taken effect.
+            # If the client is behind on reading its responses, reject the request.  Only reads can
+            # be rejected here, because a write has already taken effect.
             if _is_read(response):
                 self._check_unsent()
         except EtcdError as error:
@@ -337,8 +337,9 @@ class GrpcCall(Stream):
     ) -> None:
         """Send one message that consists of ``pieces``.
 
-        With ``is_paced``, wait for the client to read each piece before writing the next.  The rest
-        of the message then doesn't count toward the connection's unsent bytes.
+        With ``is_paced``, wait for the client to read each piece before writing the next piece.
+        The pieces that are held back this way don't count toward the connection's limit on unsent
+        bytes.
         """
         headers, self._headers = self._headers, b""
         pieces[0] = b"\0%b%b" % (sum(map(len, pieces)).to_bytes(4), pieces[0])
@@ -349,16 +350,16 @@ class GrpcCall(Stream):
             if self.full and is_paced:
                 self._readable = Deferred()
                 await self._readable
-            # Yield to other clients.  If the stream is full, the next piece is only queued, so
-            # there is no need to.
+            # Let the reactor serve other clients between pieces.  That isn't necessary while the
+            # stream is full, because write() then only queues the piece.
             elif not self.full:
                 await deferLater(self._login.authenticator.clock, 0)
         self.write(headers, pieces[0], trailers)
 
     def _check_unsent(self) -> None:
-        """Raise an error if the client is too far behind in reading its responses.
+        """Raise TOO_MANY_REQUESTS if the client is too far behind in reading its responses.
 
-        The limit always leaves room for one large response.
+        The limit includes RANGE_BYTES_MAX so that there is always room for one large response.
         """
         connection = self.connection
         if connection.unsent > connection.limits.backlog_bytes + RANGE_BYTES_MAX:

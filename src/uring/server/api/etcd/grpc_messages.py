@@ -24,14 +24,18 @@ def end_of_message(data: bytes | bytearray) -> int:
 
 
 def timeout_seconds(timeout: bytes) -> float:
-    """Convert a grpc-timeout header to seconds.  A missing or invalid one means no timeout."""
+    """Convert a grpc-timeout header to seconds.  Return infinity if it is missing or invalid."""
     if not timeout[:-1].isdigit():
         return math.inf
     return int(timeout[:-1]) * _UNITS.get(timeout[-1:], math.inf)
 
 
 def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
-    """Return the uncompressed form of ``message``, with a new prefix.  Raises EtcdError."""
+    """Return the uncompressed form of ``message``, with a new length prefix.
+
+    Raises EtcdError if the encoding is unsupported, the data is corrupt, or the result exceeds
+    ``size_max`` bytes.
+    """
     if encoding not in _WINDOW_BITS:
         raise EtcdError(Code.UNIMPLEMENTED, "only gzip and deflate are supported for compression")
     decompressor = zlib.decompressobj(_WINDOW_BITS[encoding])
@@ -47,14 +51,18 @@ def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
 
 
 def _literal(name: bytes, value: bytes) -> bytes:
-    """Encode a header as an HPACK literal, which is valid on any connection and can be reused."""
+    """Encode a header as an HPACK literal.
+
+    A literal doesn't depend on a connection's HPACK table, so the result works on any connection.
+    """
     sizes = (encode_integer(len(text), 7) for text in (name, value))
     return b"\0" + b"".join(size + text for size, text in zip(sizes, (name, value), strict=True))
 
 
 HEADERS = b"\x88" + _literal(b"content-type", b"application/grpc")  # 0x88 is ":status: 200"
 NOT_GRPC = _literal(b":status", b"415") + _literal(b"content-type", b"text/plain")
-"""The response headers for non-gRPC clients, which would mistake gRPC's status 200 for success."""
+"""The response headers for requests that aren't gRPC.  gRPC reports errors with HTTP status 200,
+which other clients would mistake for success, so these headers use status 415."""
 OK = _literal(b"grpc-status", b"0")
 
 

@@ -20,8 +20,8 @@ _CHECKS = {
     "/livez": ("serializable_read",),
     "/readyz": ("data_corruption", "serializable_read", "non_learner", _LINEARIZABLE),
 }
-"""The names of etcd 3.6's checks for each probe path. data_corruption needs no test of its own,
-because a node with corrupt data exits."""
+"""The names of the checks that etcd 3.6 runs for each probe path.  In uring, the data_corruption
+check always passes, because a node with corrupt data exits."""
 
 
 def _status(engine: Engine, request: HealthCheckRequest) -> HealthCheckResponse:

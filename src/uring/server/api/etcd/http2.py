@@ -1,8 +1,8 @@
 """A minimal HTTP/2 (RFC 9113) server for gRPC.
 
-twisted.web can't send trailers, which gRPC requires.  This special-purpose implementation handles
-several times as many calls per second as the h2 library.  Only header compression comes from a
-library.
+twisted.web's HTTP/2 support isn't usable, because it can't send the trailers that gRPC requires.
+The h2 library is too slow: this implementation handles several times as many calls per second.
+Only header compression (HPACK) comes from a library.
 """
 
 from __future__ import annotations
@@ -25,18 +25,19 @@ from uring.server.api.site import UringSite
 from uring.utils.reactor.sockets import write_now
 
 TURN_BYTES = 4 << 20
-"""The most response data that is written to the transport per flush.  The limit keeps large
-responses from blocking the reactor, because the transport copies the data twice."""
+"""The maximum number of response bytes written to the transport in one flush.  The transport copies
+the data twice, so a large response would block the reactor without this limit."""
 EMPTY_FRAMES_MAX = 8
 """The maximum number of empty CONTINUATION frames in one header block."""
 HEADER_TABLE_SIZE = 1
 NO_TABLE = b"\x20"
-"""An HPACK update that sets the dynamic table size to 0.  Responses never use the table, but a
-client that has limited its table size expects an update (RFC 7541, 4.2)."""
+"""An HPACK instruction that sets the size of the dynamic table to 0.  Our responses never use that
+table.  But a client that has limited the table's size still expects the server to confirm the size
+with this instruction (RFC 7541, 4.2)."""
 PONG_SECONDS = 0.1
-"""The minimum interval between ping acknowledgements. gRPC clients use pings to estimate bandwidth,
-and send a new one on the first response after each acknowledgement.  Delaying the acknowledgement
-therefore reduces the number of pings."""
+"""The minimum interval between ping acknowledgements.  gRPC clients use pings to estimate
+bandwidth: once a ping is acknowledged, the next response triggers a new ping.  Delaying the
+acknowledgements therefore reduces the number of pings."""
 
 
 @implementer(IPushProducer)
@@ -74,8 +75,9 @@ class Http2Protocol(Protocol):
         """The frames to send in one write at the end of this reactor iteration."""
         self._data: list[bytes] = []
         self._data_number = self._data_size = 0
-        """The chunks, stream ID and size of the DATA frame that is being built.  It is sent after
-        ``_out``, and further data for the same stream is appended to it."""
+        """``_data``, ``_data_number`` and ``_data_size`` are the chunks, stream ID and size of the
+        DATA frame that is being built.  Further data for the same stream is added to this frame,
+        which is sent after the frames in ``_out``."""
         self._empty_frames = 0
         self._headers: tuple[int, int, bytes] | None = None
         """The (stream ID, flags, data) of a header block that is waiting for a
@@ -168,7 +170,7 @@ class Http2Protocol(Protocol):
                 stream.resumed()
 
     def stopProducing(self) -> None:
-        """Do nothing. connectionLost() is called next and cleans up."""
+        """Do nothing, because connectionLost() is called next and cleans up."""
 
     def _regulate(self) -> None:
         if self.is_paused or self._is_queued:

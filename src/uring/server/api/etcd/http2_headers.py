@@ -1,7 +1,7 @@
 """HPACK header decoding (RFC 7541), with caching.
 
-Decoding a header block takes longer than serving a small call.  The result depends only on the
-block and the connection's earlier blocks, so it can be cached.
+Results are cached because decoding a header block takes longer than serving a small call.  Caching
+is safe because the result depends only on the block and on the connection's earlier blocks.
 """
 
 from __future__ import annotations
@@ -21,8 +21,9 @@ Headers: TypeAlias = dict[bytes, bytes]
 KNOWN_MAX, KNOWN_BYTES_MAX = 64, 512
 """The maximum number of header blocks per cache, and the maximum encoded size of a cached block."""
 FIRST_BLOCKS = 3
-"""How many of a connection's first header blocks use the cache shared by all connections.  After a
-failover, thousands of clients connect at the same time and start with the same calls."""
+"""The number of header blocks at the start of a connection that are decoded through a cache shared
+by all connections.  The shared cache helps after a failover, when thousands of clients connect at
+the same time and start with the same calls."""
 
 
 class HeaderDecoder:
@@ -41,7 +42,7 @@ class HeaderDecoder:
         table changes."""
 
     def decode(self, block: bytes) -> Headers:
-        """Return the headers in ``block``.  Raises Http2Error."""
+        """Return the headers in ``block``.  Raises Http2Error if the block is malformed."""
         try:
             return self._known.get(block) or self._decode(block)
         except HPACKError as error:
@@ -69,8 +70,9 @@ class HeaderDecoder:
 
 @lru_cache(KNOWN_MAX)
 def _decode_first(blocks: tuple[bytes, ...]) -> tuple[Headers, HeaderTable]:
-    """Decode a connection's first ``blocks``.  Return the last one's headers and the
-    HPACK table.
+    """Decode the first header ``blocks`` of a connection.
+
+    Return the headers in the last of those blocks, and the resulting HPACK table.
     """
     decoder = Decoder(HEADER_BYTES_MAX)
     decoded = [dict(decoder.decode(block, raw=True)) for block in blocks]

@@ -9,7 +9,7 @@ from uring.core.etcd_protocol import http2_frames as h2
 from uring.core.etcd_protocol.http2_frames import Kind, Reason, frame
 from uring.request_handlers.client_limits import Limits
 
-# Plain ints, because looking up enum members is slow.
+# Frame types as plain ints for the hot path, because looking up enum members is slow.
 _HEADERS = int(Kind.HEADERS)
 _DATA = int(Kind.DATA)
 
@@ -23,8 +23,8 @@ class Connection(Protocol):
     """The flow control windows for sending, in bytes: the connection's current window, and the
     initial window of each new stream."""
     allowance: int
-    """How many more bytes may be sent before the next flush, regardless of the flow control
-    windows."""
+    """How many more bytes may be sent before the next flush.  This limit applies in addition to the
+    flow control windows."""
     unsent: int
     """The total size in bytes of the response data that is queued on this connection's streams."""
     incomplete: int
@@ -32,7 +32,8 @@ class Connection(Protocol):
     running: int
     """The number of requests being processed, including those that the client has cancelled."""
     reads: int
-    """The number of times that data has been received.  It is used to order requests by arrival."""
+    """A counter that increases whenever the connection receives data.  Streams use it to tell in
+    which order requests arrived."""
     is_paused: bool
     """Whether the transport's send buffer is full because the client isn't reading."""
 
@@ -42,7 +43,10 @@ class Connection(Protocol):
     def write(self, data: bytes) -> None: ...
 
     def flush_if_idle(self) -> None:
-        """Flush immediately if no other request is running, instead of later in this iteration."""
+        """Send the buffered frames immediately if no request is being processed.
+
+        Otherwise, they are sent at the end of this reactor iteration.
+        """
 
     def write_data(self, number: int, data: bytes) -> None:
         """Send ``data``, which must fit in one frame.
@@ -91,9 +95,11 @@ class Stream:
         return bool(self._unsent) or self.connection.is_paused
 
     def write(self, headers: bytes, data: bytes, trailers: bytes = b"") -> None:
-        """Send part of the response.  The first part has ``headers``, and the last ``trailers``.
+        """Send part of the response.
 
-        Both must already be HPACK-encoded, without references to the connection's dynamic table.
+        Pass ``headers`` with the first part and ``trailers`` with the last part.  Headers and
+        trailers must already be HPACK-encoded, without references to the connection's dynamic
+        table.
         """
         if self.is_ended:
             return

@@ -44,7 +44,10 @@ REQUESTS_MAX = 4096
 
 
 def split_requests(body: bytes) -> list[bytes]:
-    """Split a body of concatenated JSON objects into those objects.  Raises TooManyFields."""
+    """Split a body of concatenated JSON objects into those objects.
+
+    Raises TooManyFields if the body contains too many objects or fields.
+    """
     texts = list[bytes]()
     start = 0
     depth = 0
@@ -163,8 +166,8 @@ class JsonStream:
     is_json: bool = True
     _is_paused: bool = field(default=False, init=False)
     _unsent: deque[bytes] = field(factory=deque, init=False)
-    """The unwritten pieces of a large response, and any responses behind it.  They are queued here
-    because Twisted would copy all of the data in one go."""
+    """The unwritten pieces of a large response, followed by any later responses.  They are written
+    as the client reads, because Twisted would otherwise copy all of the data in one go."""
     _receiver: Receiver | None = field(default=None, init=False)
 
     def start(self, receiver: Receiver) -> None:

@@ -1,4 +1,4 @@
-"""Encodes stored keys directly as protobuf, five times as fast as through message objects."""
+"""Encodes stored keys directly as protobuf, which is five times as fast as using messages."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _SMALL = [bytes((number,)) for number in range(128)]
 
 
 def varint(number: int) -> bytes:
-    """Encode a non-negative integer as a varint.  Revisions repeat too rarely to cache them."""
+    """Encode a non-negative integer as a protobuf varint."""
     if number < 1 << 7:
         return _SMALL[number]
     if number < 1 << 14:
@@ -51,7 +51,7 @@ def encode_key(tag: bytes, item: KeyValue) -> bytes:
 
 
 class ClientKeys(LongList):
-    """The value of a repeated KeyValue field, for non-system keys.  It uses the fast encoder."""
+    """A list of non-system keys for a repeated KeyValue field, encoded by :func:`encode_key`."""
 
     def encode(self, tag: bytes) -> Iterator[bytes]:
         return map(encode_key, repeat(tag), self._items)

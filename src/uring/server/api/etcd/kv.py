@@ -35,8 +35,9 @@ from uring.server.api.etcd.response_header import encoded_header, header
 
 ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"
-"""The prefix under which uring's system keys appear to etcd clients.  Only ring keys are
-accessible, and only with the admin role, so that ``uring copy`` can copy them."""
+"""The prefix under which uring's system keys appear to etcd clients.  The only accessible system
+keys are those of the hash ring, which ``uring copy`` needs to copy.  Accessing them requires the
+admin role."""
 SHORT_LIST = 2
 """A response that lists more items than this is encoded incrementally.  See
 uring.server.api.etcd.large_responses."""
@@ -69,9 +70,9 @@ class SingleCommand:
         return self.response(engine, request, result)
 
     def is_plain(self, request: Any) -> bool:
-        """Return whether ``request`` can use the fast path.
+        """Return whether ``request`` can use the gRPC transport's fast path.
 
-        It must not touch system keys, and its response must be small.
+        To qualify, the request must not touch system keys, and its response must be small.
         """
         is_large = request.prev_kv and getattr(request, "range_end", b"")
         return not (is_large or request.key.startswith(SYSTEM_KEYS))
@@ -122,8 +123,8 @@ def _has_system_keys(op: Op) -> bool:
 
 
 async def compact(engine: Engine, request: m.CompactionRequest) -> m.Response:
-    # Compacting to revision 0 removes nothing. etcd accepts it as a first compaction, but uring's
-    # Compact command rejects it, so only check the permission.
+    # etcd accepts a first compaction to revision 0, which removes nothing.  uring's Compact command
+    # rejects revision 0, so in that case only check the client's permission.
     if request.revision:
         await write(engine, commands.Compact(request.revision))
     else:
@@ -136,7 +137,10 @@ async def change(
     command: commands.Put | commands.DeleteRange | commands.Txn,
     idempotency_key: str = "",
 ) -> Any:
-    """Execute a write command and return its result.  Raises EtcdError or UringError."""
+    """Execute a write command and return its result.
+
+    If the command fails, raise the matching EtcdError where one is known, or else the UringError.
+    """
     try:
         if _has_system_keys(command):
             return await _import(engine, command)
@@ -156,9 +160,10 @@ async def change(
 async def _import(
     engine: Engine, command: commands.Put | commands.DeleteRange | commands.Txn
 ) -> Sequence[Any]:
-    """Write ring keys on behalf of ``uring copy``.
+    """Write the hash ring's system keys on behalf of ``uring copy``.
 
-    Unlike the ring changes that nodes compute themselves, an import may have any size.
+    Puts are labeled IMPORT so that they are rejected if the disk is full.  A node's own changes to
+    the ring are accepted even then, but an import can be arbitrarily large.
     """
     engine.require(ADMIN)
     if isinstance(command, commands.DeleteRange):
@@ -195,9 +200,9 @@ def _puts(op: Op | Command) -> Iterator[commands.Put]:
 
 
 def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
-    """Convert etcd's ``key`` and ``range_end`` to internal start and end names.
+    """Convert etcd's ``key`` and ``range_end`` to uring's internal (start, end) key names.
 
-    Raises EtcdError.
+    Raises EtcdError if the key is empty, too long, or a system key.
     """
     if not key:
         raise errors.EMPTY_KEY
@@ -211,7 +216,10 @@ def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
 
 
 def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
-    """Like :func:`bounds`, but allow ring keys.  A range that starts in them is clamped to them."""
+    """Like :func:`bounds`, but also allow the hash ring's system keys.
+
+    A range that starts at a ring key is cut off at the end of the ring keys.
+    """
     if not key.startswith(_RINGS):
         return bounds(key, range_end)
     if range_end:
@@ -223,7 +231,7 @@ def _bounds_with_rings(key: bytes, range_end: bytes) -> tuple[bytes, bytes]:
 
 def to_range(request: m.RangeRequest) -> commands.Range:
     is_descending = request.sort_order == "DESCEND"
-    # Keys are already in ascending order.
+    # Skip sorting if the client wants ascending key order, which is how keys are stored.
     is_sorted = is_descending or request.sort_target != "KEY"
     return commands.Range(
         *_bounds_with_rings(request.key, request.range_end),
@@ -313,7 +321,10 @@ def _to_kvs(items: tuple[Record, ...]) -> Any:
 
 
 def to_kvs(items: Sequence[Record], name: bytes) -> Any:
-    """Return a lazily encoded list of KeyValues.  ``name`` is the name of any one of the items."""
+    """Return a lazily encoded list of KeyValues.
+
+    ``name`` is the key name of any item, and shows whether the items are client or system keys.
+    """
     return (ClientKeys if name[:1] == CLIENT else LongList)(items, to_kv)
 
 
@@ -324,7 +335,10 @@ def encode_found(engine: Engine, result: commands.RangeResult) -> bytes:
 
 
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
-    """Raise EtcdError if the result was truncated by uring's size limit, not the client's limit."""
+    """Raise EtcdError if the result was truncated by uring's size limit.
+
+    Truncation isn't an error if the client set its own limit, unless no items could be returned.
+    """
     if result.more and not result.items:
         why = "the range is too large to be sorted or filtered; read smaller ranges"
         raise EtcdError(Code.RESOURCE_EXHAUSTED, why)
@@ -364,7 +378,7 @@ def _txn_response(
     enclosing transactions.
     """
     ops = request.success if result.succeeded else request.failure
-    # Every operation from the first write onward reports the new revision.
+    # Within a transaction, the first write and all later operations report the new revision.
     revisions = accumulate((each.revision for each in result.results), max, initial=revision)
     parts = LongList(
         list(zip(result.results, ops, revisions, strict=False)), lambda each: _op_response(*each)

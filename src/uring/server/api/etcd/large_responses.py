@@ -1,7 +1,7 @@
 """Encodes large responses incrementally, so that other clients are served in between.
 
-The result is a list of pieces that are never joined, because a single copy of 64 MiB takes as long
-as serving a thousand small requests.
+The result is a list of byte strings (pieces).  The pieces are never joined, because copying 64 MiB
+takes as long as serving a thousand small requests.
 """
 
 from __future__ import annotations
@@ -25,12 +25,13 @@ from uring.core.etcd_protocol.encoding import (
 from uring.server.api.etcd.key_encoding import ClientKeys
 
 PIECE_BYTES = 128 << 10
-"""Encoded parts are joined into pieces of about this size, which is as much as Twisted sends per
+"""The approximate size of each piece of an encoded response.  Twisted sends this many bytes per
 reactor iteration."""
 TURN_PARTS = 500
 TURN_BYTES = 1 << 20
-"""How many parts or bytes are encoded per reactor iteration.  This takes about 5 ms, and another
-client's write has to wait for three such iterations."""
+"""The encoder yields to the reactor after TURN_PARTS items or TURN_BYTES bytes, which take about 5
+ms to encode.  Another client's write needs three reactor iterations, so it is delayed by three
+times that long."""
 
 _WITH_LISTS = (m.RangeResponse, m.DeleteRangeResponse, m.TxnResponse, m.ResponseOp)
 _Steps: TypeAlias = Generator[int, None, None]

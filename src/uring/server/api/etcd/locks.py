@@ -36,24 +36,28 @@ TTL_MS = 60_000
 
 @define(eq=False)
 class Turn:
-    """One Lock or Campaign call's place in the queue, which is a key.
+    """A Lock or Campaign call's place in the queue of waiters, represented by a key.
 
-    A client that gives up on a call retries it with the same lease, and therefore the same key,
-    possibly on another node.  The two calls can reach the Raft log in either order, and the
-    abandoned call's cleanup must not delete the key that the retry relies on.  So a call that finds
-    the key already there claims it by writing it again.  A failed call only deletes the key if it
-    created the key and no other call has claimed it since.  A cancelled call never claims the key.
+    When a client gives up on a call, it retries with the same lease, possibly on another node.  The
+    retry therefore uses the same key as the abandoned call.  The two calls can reach the Raft log
+    in either order, and the abandoned call's cleanup must not delete the key that the retry relies
+    on.
+
+    To prevent that, a call that finds the key already there claims the key by writing it again.  A
+    failed call only deletes the key if it created the key and no other call has claimed it since.
+    A cancelled call never claims the key.
     """
 
     _engine: Engine
     _put: Put
     _idempotency_key: str = field(default="", init=False)
-    """The idempotency key of a create whose outcome is still unknown, or empty if there is none."""
+    """The idempotency key of the last attempt to create the key, while that attempt's outcome is
+    unknown.  Otherwise empty."""
     _created: int = field(default=0, init=False)
     """The revision at which this call created the key, or 0 if it didn't."""
 
     async def enter(self) -> None:
-        """Create the key, or claim it if it already exists.  Raises EtcdError or UringError."""
+        """Join the queue: create the key, or claim it by rewriting it if it already exists."""
         claim = Txn((Compare(self._put.key, "create", ">", 0),), (self._put,))
         while True:
             await until_served(self._engine, self._create)
@@ -64,7 +68,7 @@ class Turn:
                 return
 
     async def withdraw(self) -> None:
-        """Delete the key if this call created it and no other call has claimed it.
+        """Delete the key if this call created it and no other call has rewritten it since.
 
         Errors are ignored, because the key is deleted anyway when its lease expires.
         """
@@ -77,7 +81,11 @@ class Turn:
                 await until_served(self._engine, partial(change, self._engine, delete))
 
     async def _create(self) -> None:
-        """Create the key unless it exists.  A retry returns the previous attempt's outcome."""
+        """Create the key unless it exists, and set ``_created``.
+
+        If the previous attempt's outcome is unknown, its idempotency key is reused, so that the
+        cluster reports that outcome instead of running the transaction again.
+        """
         earlier = self._idempotency_key
         self._idempotency_key = earlier or secrets.token_hex(16)
         create = Txn((Compare(self._put.key, "create", "=", 0),), (self._put,))
@@ -118,9 +126,9 @@ class NextChange(Sink):
 
 
 async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.LeaderKey:
-    """Join the queue for ``name``, and return this client's key once it is the oldest.
+    """Join the queue for ``name``, and return this client's key once it is the oldest key.
 
-    If the call fails or the client disconnects before then, it leaves the queue.
+    If the call fails or the client disconnects while waiting, the key is removed from the queue.
     """
     if not lease:
         (granted,) = await until_served(engine, partial(write, engine, Grant(TTL_MS)))

@@ -31,12 +31,14 @@ from uring.server.api.etcd.response_header import header
 from uring.server.api.etcd.streams import Stream
 
 _ALARMS = SYSTEM + b"etcd-alarm/"
-"""The prefix of the keys for alarms that clients have raised.  The member ID and type follow it."""
+"""The prefix of the keys for alarms that clients have raised.  Each key ends with the member ID and
+the alarm type."""
 PAGE_BYTES = 256 << 10
 """How many bytes of records are read at a time when computing a checksum."""
 VERSION, CLUSTER_VERSION = "3.5.16", "3.5.0"
-"""The etcd versions reported to clients, some of which use them to choose paths and calls.
-Kubernetes only relies on progress notifications from version 3.5.13 on."""
+"""The etcd server and cluster versions that uring reports.  Some clients use the version to decide
+which paths and calls are available.  For example, Kubernetes only relies on progress notifications
+from version 3.5.13 on."""
 
 
 async def status(engine: Engine, request: m.Empty) -> m.StatusResponse:
@@ -185,8 +187,9 @@ async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.R
             "revision",
         )
     limit = clock_revision(time.time())
-    # A restore derives its first revision from the clock.  If the revision were ahead of the clock,
-    # a later restore could move it backward.
+    # Reject a revision that is higher than the clock allows.  A cluster that is restored from a
+    # backup derives its first revision from the clock, so a later restore could otherwise move the
+    # revision backward.
     if request.revision > limit:
         raise EtcdError(
             Code.OUT_OF_RANGE,

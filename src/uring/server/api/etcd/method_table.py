@@ -28,16 +28,16 @@ class Method:
     """The JSON API path under /v3/, or empty if the call is only available through gRPC."""
     request: type[Message]
     call: Call | None = None
-    """The handler that returns the response to one request.  None if ``open`` is set, and for
-    Authenticate, which :meth:`.Login.authenticate` handles."""
+    """The handler that returns the response to one request.  It is None for streaming calls, which
+    set ``open`` instead, and for Authenticate, which :meth:`.Login.authenticate` handles."""
     is_stream: bool = False
     """Whether the client can send several requests in one call."""
     waits: bool = False
     """Whether the call can block on other clients, as Lock does.  Such a call is cancelled when its
     own client disconnects."""
     changes_members: bool = False
-    """Whether the call changes the membership and then reads it.  Such a call isn't retried when
-    there is no leader, because the change may already have happened."""
+    """Whether the call changes the cluster's membership and then returns the member list.  Such a
+    call isn't retried after a "no leader" error, because the change may already have happened."""
     is_local: bool = False
     """Whether the call only concerns this node, and so works without a quorum."""
     is_public: bool = False

@@ -27,14 +27,14 @@ from uring.server.api.etcd.kv import check_size, range_response, to_kvs, to_rang
 from uring.server.api.etcd.response_header import header
 
 SMALL_BYTES = 1 << 20
-"""A range larger than this waits until its connection has sent any earlier large ranges."""
+"""Ranges larger than this many bytes are sent one at a time on each connection."""
 PAGE_BYTES = 4 << 20
-"""The page size for large ranges.  A range that exceeds one page also waits for any such range that
-another connection is reading."""
+"""The number of bytes of a large range that are read at a time.  Ranges larger than one page are
+also read one at a time across all connections."""
 RESPONSE_BYTES_MAX = 1 << 30
 ATTEMPTS = 3
-"""How many times a range is tried if its revision is compacted during the read.  There are no
-retries if the client requested a specific revision."""
+"""The maximum number of attempts to read a range whose revision is compacted during the read.  If
+the client requested a specific revision, there is only one attempt."""
 _LOCK = "the large ranges of etcd's clients"
 
 
@@ -62,13 +62,14 @@ class LargeRange:
     query: Range
     is_stale: bool
     first: RangeResult | None
-    """The first page, if it has been read.  Set it to None before waiting, to free the memory;
-    :meth:`read` then starts over."""
+    """The range's first page, if it has been read.  A caller that has to wait can set this to None
+    to free the memory.  :meth:`read` then reads the first page again."""
 
     async def read(self, is_wanted: Callable[[], bool]) -> RangeResponse:
         """Read all pages and return the response.
 
-        Raises EtcdError or UringError, or CancelledError if ``is_wanted`` returns False.
+        Raises CancelledError if ``is_wanted`` returns False, EtcdError if the range is too large
+        for one response, or UringError if a read fails.
         """
         for _ in range(0 if self.query.revision else ATTEMPTS - 1):
             try:

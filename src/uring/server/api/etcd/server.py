@@ -23,7 +23,8 @@ from uring.server.api.http.connection import UringChannel
 from uring.server.api.site import SiteFactory, UringSite
 
 PROGRESS_SECONDS = 5.0
-"""The default interval between watch progress notifications, the same as kubeadm sets for etcd."""
+"""The default interval between watch progress notifications.  kubeadm configures etcd with the same
+interval."""
 
 
 class EtcdChannel(UringChannel):

@@ -9,8 +9,8 @@ from uring.core.etcd_protocol.encoding import Message
 from uring.server.api.etcd.errors import EtcdError
 
 LOST_ELECTIONS = 3
-"""How many election timeouts may pass without a leader before a stream that requires one
-is closed."""
+"""The number of election timeouts that may pass without a leader before streams with
+``needs_leader`` are closed."""
 
 
 class Stream(Protocol):

@@ -55,8 +55,9 @@ class WatchStream:
                 watcher.close()
                 self._send(watch_id, canceled=True)
         elif all(each.is_up_to_date for each in self.watchers.values()):
-            # This is a progress request.  The response guarantees that every event up to its
-            # revision has been sent, so only reply if all watches are up to date.
+            # A request that neither creates nor cancels a watch is a progress request.  The
+            # response guarantees that every event up to its revision has been sent, so only reply
+            # if all watches are up to date.
             self._send(NO_WATCH)
 
     def _create(self, request: m.WatchCreateRequest) -> str:
@@ -85,10 +86,10 @@ class WatchStream:
         return ""
 
     def waits_after(self, error: Exception) -> bool:
-        """Return whether watches should wait on this node after ``error`` instead of failing.
+        """Return whether watches should stay on this node and resume after ``error``.
 
-        They wait if the error is temporary, because the cluster has no leader or has just changed
-        it.
+        Watches resume if the error is temporary, because the cluster has no leader or has just
+        elected a new leader.  Any other error closes the stream.
         """
         is_temporary = self.engine.is_member and not self.engine.is_current()
         may_wait = not self.stream.needs_leader or self.engine.is_current(LOST_ELECTIONS)
@@ -140,12 +141,12 @@ class Watcher:
     def start(self) -> None:
         """Start or resume the watch.  If this node isn't up to date, retry once it is."""
         engine = self.owner.engine
-        # The engine watches by prefix, so use one that covers the whole range.  Events outside the
-        # range are filtered out later.
+        # The engine can only watch prefixes, so use a prefix that covers the whole range.  Events
+        # outside the range are filtered out later.
         watch = Watch(
             prefix=_common_prefix(self.selection.name, self.selection.end),
-            # The watch hub doesn't support a start revision in the future.  In that case, watch
-            # from now on and let on_events() skip the early events.
+            # The engine can't start a watch at a future revision.  In that case, watch from the
+            # current revision and let on_events() skip the early events.
             start=self.next if 0 < self.next <= engine.position().revision else None,
             progress=self.owner.stream.progress_seconds if self.request.progress_notify else 0.0,
             accepts_parts=True,
@@ -171,8 +172,9 @@ class Watcher:
     def is_up_to_date(self) -> bool:
         """Whether the client has every event, so that it can be sent the current revision.
 
-        This is false while the watch's start revision is in the future.  Clients resume from the
-        last revision they were sent, so they would resume from before their start revision.
+        A watch whose start revision is in the future is never up to date.  After a reconnect, a
+        client resumes from the last revision it was sent, which would then be before its start
+        revision.
         """
         is_live = self.subscription is not None and self.subscription.missing is None
         return is_live and self.request.start_revision <= self.owner.engine.position().revision
@@ -215,9 +217,9 @@ class Watcher:
         return bool(responses)
 
     def _on_part(self, batch: Sequence[Notification]) -> bool:
-        """Encode one part of a large revision, and send the revision once it is complete.
+        """Encode part of a large revision's events, and send them all after the last part.
 
-        etcd sends all of a revision's events together, so the parts are buffered.
+        The parts are buffered because etcd's clients expect all of a revision's events together.
         """
         key = ("part", self.selection, len(batch))
         encoded = batch[0].encoded
@@ -232,10 +234,10 @@ class Watcher:
         return bool(parts)
 
     def compacted(self, revision: int, oldest: int) -> None:
-        """Required by Sink, but only called for watches that can start with a snapshot."""
+        """Do nothing.  Sink requires this method, but etcd watches never receive snapshots."""
 
     def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
-        """Required by Sink, but only called for watches that can start with a snapshot."""
+        """Do nothing.  Sink requires this method, but etcd watches never receive snapshots."""
 
     def progress(self, revision: int) -> None:
         if self.is_up_to_date:
@@ -245,8 +247,9 @@ class Watcher:
         """Handle the end of the subscription.
 
         If the events that this watch needs next were compacted, cancel only this watch.  If the
-        leader is temporarily missing, resume once there is one.  Otherwise, close the whole stream,
-        which makes the client resume all of its watches, on another node if necessary.
+        cluster temporarily has no leader, resume the watch once a leader is elected.  Otherwise,
+        close the whole stream, which makes the client resume all of its watches, on another node if
+        necessary.
         """
         oldest = self.owner.engine.position().oldest_revision
         self._parts = None

@@ -17,11 +17,12 @@ from uring.server.api.etcd.kv import to_kv
 from uring.server.api.etcd.response_header import header
 
 RESPONSE_BYTES = 1 << 20
-"""The maximum size of a response that combines several transactions' events.  Many clients reject
-messages over 4 MiB."""
+"""The maximum size of a response that combines several transactions' events.  It is kept well below
+4 MiB, because many clients reject larger messages."""
 
 Responses: TypeAlias = Sequence[tuple[bytes, bytes]]
-"""Encoded responses, each as the bytes before and after the position of the watch ID."""
+"""Encoded responses without their watch ID.  Each response is a pair of byte strings, and the
+sender inserts its encoded watch ID between them."""
 
 
 class Selection(NamedTuple):
@@ -93,7 +94,11 @@ def _selected(selection: Selection, batch: Sequence[Notification]) -> list[Chang
 def _envelope(
     engine: Engine, selection: Selection, revision: int, is_fragment: bool
 ) -> tuple[bytes, bytes, bytes]:
-    """Return a response's bytes before the watch ID, before the events, and after the events."""
+    """Return the three byte strings that surround a response's watch ID and events.
+
+    A response consists of the first string, the watch ID, the second string, the events, and the
+    third string.
+    """
     head = Response(header(engine, revision))
     if selection.is_json:
         return to_json(head)[:-1], b',"fragment":true' * is_fragment + b',"events":[', b"]}"
