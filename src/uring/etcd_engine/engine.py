@@ -62,8 +62,10 @@ from uring.utils.runtime.twisted import TwistedRuntime
 
 T = TypeVar("T")
 TICK_SECONDS = 0.5
-HEALTH_SECONDS, VERSION_SECONDS = 2.0, 10.0
-"""The interval for polling all etcd members, and the interval for polling only the one in use."""
+HEALTH_SECONDS = 2.0
+"""The polling interval when all etcd members are polled."""
+VERSION_SECONDS = 10.0
+"""The polling interval when only the etcd member in use is polled."""
 REQUESTS_MAX = 10_000
 """The maximum number of requests that may be in flight to etcd."""
 

@@ -139,8 +139,10 @@ class Reads:
 
 # -- paging: etcd cannot limit the size of a range, nor list folders -------------------------------
 
-FIRST_KEYS, PAGE_KEYS = 16, 250
-"""The number of keys that a paged read requests first, and the most that it requests later."""
+FIRST_KEYS = 16
+"""The number of keys that a paged read requests for its first page."""
+PAGE_KEYS = 250
+"""The maximum number of keys that a paged read requests for later pages."""
 PAGE_BYTES = 1 << 20
 """The target size of one response in a paged read, in bytes.
 

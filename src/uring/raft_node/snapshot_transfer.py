@@ -34,12 +34,14 @@ from uring.raft_node.store.snapshots import SnapshotReader, SnapshotSummary, Sna
 CHUNK_BYTES = 256 * 1024
 PART_BYTES = 2 << 20
 PART_BYTES_MIN = 4096
-FAST_SECONDS, FAST_FACTOR = 0.05, 8
-"""If a follower acknowledges within FAST_SECONDS, its chunks are FAST_FACTOR times as large.
+FAST_SECONDS = 0.05
+"""A follower that acknowledges a chunk within this time gets larger chunks.
 
 Large chunks speed up the transfer under load, when every chunk waits for several reactor
 iterations.  They are not used on a slow link, where they would delay the heartbeats.
 """
+FAST_FACTOR = 8
+"""The factor by which a fast follower's chunks are larger."""
 PATIENCE_SECONDS = 30.0
 """A transfer is cancelled after this many seconds without progress.  Raft then starts a new one."""
 RETRY_SECONDS_MAX = PATIENCE_SECONDS / 4

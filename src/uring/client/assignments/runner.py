@@ -20,8 +20,10 @@ from uring.client.results import Item
 from uring.core.recipes.assignments import Record
 from uring.utils.runtime.base import Runtime
 
-THREADS_MAX, TASKS_MAX = 2000, 50_000
-"""The default ``max_items`` for blocking work and for coroutines, respectively."""
+THREADS_MAX = 2000
+"""The default ``max_items`` for blocking work."""
+TASKS_MAX = 50_000
+"""The default ``max_items`` for coroutines."""
 RECOVERED_SECONDS = PAUSE_SECONDS_MAX
 """An item's error is cleared once its work function has run this long without failing."""
 STUCK_SECONDS = 3.0

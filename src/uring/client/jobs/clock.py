@@ -14,10 +14,12 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 AHEAD_SECONDS_MAX = 60
-CHECK_SECONDS, RECHECK_SECONDS, RETRY_SECONDS = 3600, 10, 1
-"""How often to compare the local clock with the cluster's: in normal operation, while the clocks
-disagree, and after an error, respectively.
-"""
+CHECK_SECONDS = 3600
+"""How often the local clock is normally compared with the cluster's clock."""
+RECHECK_SECONDS = 10
+"""How often the clocks are compared while they disagree."""
+RETRY_SECONDS = 1
+"""How soon a failed comparison of the clocks is retried."""
 
 
 class JobClock:

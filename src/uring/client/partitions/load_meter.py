@@ -10,8 +10,10 @@ from statistics import fmean
 from attrs import define, field
 
 SAMPLE_SECONDS = 4.0
-SAMPLES, ERRATIC_SAMPLES = 20, 75
-"""How many samples are averaged, for a steady load and for a bursty load respectively."""
+SAMPLES = 20
+"""The number of samples that are averaged for a steady load."""
+ERRATIC_SAMPLES = 75
+"""The number of samples that are averaged for a bursty load."""
 RECENT_SAMPLES = 4
 STEP = 1.35
 """The load counts as changed only if recent samples differ from older ones by this factor."""

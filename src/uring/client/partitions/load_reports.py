@@ -22,10 +22,10 @@ partitions start first.
 FAILING_MAX = 100
 REPORT_SAMPLES = 3
 """The minimum number of samples between load reports, which amounts to 12 seconds."""
-NOTICEABLE, NOTICEABLE_SUM = 0.06, 0.02
-"""A new report is sent when the loads have changed by more than these fractions of the total.  The
-first limit applies to the sum of the absolute changes, and the second to the net change.
-"""
+NOTICEABLE = 0.06
+"""A report is sent when the loads' absolute changes add up to this fraction of the total."""
+NOTICEABLE_SUM = 0.02
+"""A report is also sent when the total load changes by this fraction."""
 _GOLDEN = 0x9E3779B97F4A7C15
 """2**64 divided by the golden ratio; its multiples are spread evenly, however many there are."""
 

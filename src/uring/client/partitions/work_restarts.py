@@ -11,8 +11,9 @@ from uring.client.partitions.partition import Partition
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.utils.runtime.base import Runtime
 
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 30.0
-"""The initial and maximum delay before work is restarted.  The delay doubles with each failure."""
+PAUSE_SECONDS = 1.0
+"""The initial delay before failed work is restarted.  It doubles with each failure."""
+PAUSE_SECONDS_MAX = 30.0
 FAILURES_MAX = 5
 """The number of failures in a row after which another worker gets the partition."""
 

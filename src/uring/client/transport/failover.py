@@ -25,8 +25,9 @@ from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.errors import most_informative, none_reachable
 from uring.utils.runtime.happy_eyeballs import DELAY_SECONDS
 
-PAUSE_SECONDS, PAUSE_SECONDS_MAX = 0.05, 0.5
-"""The first and longest delay between rounds of trying all nodes.  It doubles each round."""
+PAUSE_SECONDS = 0.05
+"""The initial delay between rounds of trying all nodes.  It doubles with each round."""
+PAUSE_SECONDS_MAX = 0.5
 ATTEMPT_SHARE = 2 / 3
 """The fraction of a call's timeout that one attempt may use.
 

@@ -16,8 +16,10 @@ Leases with the default TTL are renewed more often than this, so their holders n
 
 Leases with the default TTL are renewed more often than this, which makes the ping unnecessary.
 """
-SILENT_SECONDS, DEAD_SECONDS = 0.8, 1.2
-"""How long after an unanswered ping a connection counts as silent and as dead, respectively."""
+SILENT_SECONDS = 0.8
+"""How long after an unanswered ping a connection counts as silent."""
+DEAD_SECONDS = 1.2
+"""How long after an unanswered ping a connection counts as dead."""
 STEP_SECONDS = 0.2
 
 

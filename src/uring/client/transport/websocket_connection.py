@@ -11,10 +11,10 @@ from uring.client.transport.multiplexer import Multiplexer
 from uring.client.transport.websocket_frames import WebSocket
 from uring.utils.runtime.base import Runtime
 
-STAMPED, UNSTAMPED = "uring.3", "uring.2"
-"""The WebSocket subprotocols for a shared connection.  Only nodes that speak the first one support
-stamps, which detect late duplicate writes.
-"""
+STAMPED = "uring.3"
+"""The WebSocket subprotocol of nodes that support stamps, which detect late duplicate writes."""
+UNSTAMPED = "uring.2"
+"""The WebSocket subprotocol of older nodes."""
 UNREAD_FROM = 2048
 """An older node may stop reading from the connection once this many calls are in flight.  It then
 misses pings, and appears to be down.

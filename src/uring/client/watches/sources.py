@@ -13,10 +13,13 @@ from uring.errors import Unavailable, UringError
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-STREAM_PROGRESS_SECONDS, STREAM_SILENCE_SECONDS = 2, 4.5
-"""For a watch over server-sent events: how often the node reports progress, and how much silence
-counts as a lost connection.  Both are short, because an event stream cannot be pinged.
+STREAM_PROGRESS_SECONDS = 2
+"""How often the node reports progress to a watch that uses server-sent events.
+
+The interval is short because an event stream cannot be pinged.
 """
+STREAM_SILENCE_SECONDS = 4.5
+"""An event stream that is silent for this long counts as a lost connection."""
 
 
 async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> None:

@@ -44,10 +44,10 @@ witness respectively.  The third says when to kill the worker.  A value of 0 mea
 MEMORY_BYTES = 3 * 8
 MARGIN = 0.1
 """The fraction of the TTL kept in reserve, to allow for clock drift and for stopping the work."""
-WAKE, RELEASED = b"w", b"r"
-"""The two messages that a worker sends to the witness: "reread the deadlines" and "stop watching
-this lease".
-"""
+WAKE = b"w"
+"""The message that tells the witness process to reread the deadlines."""
+RELEASED = b"r"
+"""The message that tells the witness process to stop watching a lease."""
 _LATE = 0.4
 """The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
 it when 0.57 are left."""

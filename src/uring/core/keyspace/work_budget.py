@@ -14,9 +14,10 @@ from msgspec import Struct
 
 from uring.core.keyspace.state import Readable
 
-CHECKED_KEYS, CHECKED_BYTES = 128, 8 << 10
-"""A scan calls :meth:`Work.check` after every CHECKED_KEYS keys, and after any record that has at
-least CHECKED_BYTES bytes."""
+CHECKED_KEYS = 128
+"""A scan calls :meth:`Work.check` each time that it has read this many keys."""
+CHECKED_BYTES = 8 << 10
+"""A scan also calls :meth:`Work.check` after any record of at least this size."""
 
 
 class OverBudget(Exception):

@@ -26,17 +26,16 @@ FAILED_SECONDS = 600
 """How long a partition that failed on a worker still counts toward that worker's share."""
 ROUND_PERCENT = 9
 """The maximum percentage of the partitions that one round of load balancing may move."""
-UNEVEN, VERY_UNEVEN = 1.15, 1.3
-"""Thresholds for a worker's load divided by its fair share.
+UNEVEN = 1.15
+"""Partitions move off a worker whose load exceeds its fair share by this factor."""
+VERY_UNEVEN = 1.3
+"""If a worker's load exceeds its fair share by this factor, a settling period starts."""
+SETTLING_SECONDS = 30.0
+"""The length of the settling period, which follows a large change in the loads."""
+SETTLING_UNEVEN = 1.07
+"""The threshold that replaces UNEVEN during a settling period.
 
-Above UNEVEN, partitions move off the worker.  Above VERY_UNEVEN, the load pattern is considered to
-have changed, so a settling period starts (see below).
-"""
-SETTLING_SECONDS, SETTLING_UNEVEN = 30.0, 1.07
-"""For SETTLING_SECONDS after the loads change, SETTLING_UNEVEN is used instead of UNEVEN.
-
-This stricter threshold leaves a margin below UNEVEN.  The margin absorbs normal fluctuation
-afterwards, so that partitions stop moving.
+It leaves a margin below UNEVEN, so that normal fluctuation moves no partitions afterwards.
 """
 
 

@@ -41,29 +41,31 @@ WAIT_SECONDS = 8.0
 """The maximum time that suspect partitions stay unassigned while they wait for a trial."""
 CALM_SECONDS = (4.0, 8.0)
 """How long no worker may have crashed before a partition's second and third solo trials start."""
-SLOW_SECONDS, SLOW_CRASHES = 6.0, 8
-"""If a partition's owners survive for more than SLOW_SECONDS, the crashes may be a coincidence.
-
-Such a partition therefore has to wait for a trial only after SLOW_CRASHES crashes.
-"""
+SLOW_SECONDS = 6.0
+"""If a partition's owners survive for longer than this, their crashes may be a coincidence."""
+SLOW_CRASHES = 8
+"""The number of such slow crashes after which the partition has to wait for a trial."""
 TOLERANCE_MAX = 3
 QUICK_SECONDS = 1.0
 """A crash within this time of receiving a partition is unlikely to be a coincidence."""
-DOUBT_CRASHES, DOUBT_ALONE = 12, 5
-"""Higher thresholds that apply while workers are known to crash for other reasons too.
-
-A partition then has to wait for a trial only after DOUBT_CRASHES crashes, and is set aside only
-after DOUBT_ALONE failed solo trials.
+DOUBT_CRASHES = 12
+"""The number of crashes after which a partition has to wait for a trial, while workers are known to
+crash for other reasons too.
 """
-FAILED_TRIALS, SURVIVOR_SECONDS = 7, 30.0
-"""The fallback rule for when workers crash so often that there is never a crash-free period.
-
-A partition is set aside after FAILED_TRIALS failed solo trials, provided that another worker has
-been up for SURVIVOR_SECONDS.  If the partition's owners crash within QUICK_SECONDS, the other
-worker needs only QUICK_SECONDS of uptime.
+DOUBT_ALONE = 5
+"""In the same situation, the number of failed solo trials after which a partition is set aside."""
+FAILED_TRIALS = 7
+"""The number of failed solo trials after which a partition is set aside, even if workers crash so
+often that there is never a crash-free period.
 """
-ASIDE_SECONDS, ASIDE_SECONDS_MAX = 30.0, 900.0
-"""The initial and maximum backoff before a set-aside partition is retried; it doubles each time."""
+SURVIVOR_SECONDS = 30.0
+"""FAILED_TRIALS applies only if another worker has been up for this long.
+
+If the partition's owners crash within QUICK_SECONDS, an uptime of QUICK_SECONDS is enough.
+"""
+ASIDE_SECONDS = 30.0
+"""The initial backoff before a set-aside partition is retried.  It doubles each time."""
+ASIDE_SECONDS_MAX = 900.0
 RETRY_SECONDS = 15.0
 """The extra time that a worker must survive in a trial if the partition had been set aside."""
 

@@ -39,12 +39,13 @@ from uring.core.partitions.views import gauges
 from uring.core.watch import Notification, Subscription, Watch
 from uring.errors import Unavailable, UringError
 
-SETTLE_SECONDS, SETTLE_SECONDS_MAX = 0.5, 5.0
-"""How long new workers wait for partitions, so that workers started together get them together.
+SETTLE_SECONDS = 0.5
+"""New workers receive partitions once no further worker has joined for this long.
 
-The new workers receive partitions once no further worker has joined for SETTLE_SECONDS, or once the
-first of them has waited for SETTLE_SECONDS_MAX.
+Workers that start together therefore get their partitions together.
 """
+SETTLE_SECONDS_MAX = 5.0
+"""The longest time that a new worker waits for further workers to join."""
 TICK_SECONDS = 0.1
 RETRY_SECONDS = 1.0
 COUNT_SECONDS = 1.0

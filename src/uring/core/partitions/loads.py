@@ -33,8 +33,10 @@ NOTICEABLE = 0.1
 """The partition keeper saves the loads again once they change by this fraction of the total."""
 TOO_HEAVY = 1.2
 """A partition is reported as too heavy if its load exceeds this multiple of a worker's share."""
-SAMPLES, SAMPLE_SECONDS = 60, 15.0
-"""The number of load samples to keep, and the minimum interval between two samples."""
+SAMPLES = 60
+"""The number of load samples to keep."""
+SAMPLE_SECONDS = 15.0
+"""The minimum interval between two load samples."""
 
 
 class Noted(Struct, frozen=True):

@@ -14,8 +14,12 @@ from uring.core.keyspace.commands import Put
 from uring.core.partitions.model import Partitions
 from uring.core.recipes.partitions import ranges
 
-MOVES_KEPT, RANGES_KEPT, WORKERS_KEPT = 30, 20, 5
-"""The maximum number of log entries, partition ranges per entry, and worker names per entry."""
+MOVES_KEPT = 30
+"""The maximum number of entries in the history of moves."""
+RANGES_KEPT = 20
+"""The maximum number of partition ranges in one entry."""
+WORKERS_KEPT = 5
+"""The maximum number of worker names in one entry."""
 
 Reason: TypeAlias = Literal[
     "start",

@@ -35,14 +35,13 @@ from uring.core.recipes.partitions import ranges
 YOUNG_SECONDS = 30.0
 """A crash counts toward probation only if the worker had been running for less than this time."""
 PROBATION_CRASHES = 2
-PROBATION_SECONDS, PROBATION_SECONDS_MAX = 10.0, 45.0
-"""The minimum and maximum time that a crash-looping worker must stay up to receive partitions."""
-STABLE_SECONDS, FORGOTTEN_SECONDS = 60.0, 900.0
-"""When a program's crash count is reset.
-
-It is reset once a new process has stayed up for STABLE_SECONDS, or at the latest FORGOTTEN_SECONDS
-after the last crash.
-"""
+PROBATION_SECONDS = 10.0
+"""The minimum time that a crash-looping worker must stay up before it receives partitions."""
+PROBATION_SECONDS_MAX = 45.0
+STABLE_SECONDS = 60.0
+"""A program's crash count is reset once a new process has stayed up for this long."""
+FORGOTTEN_SECONDS = 900.0
+"""A program's crash count is also reset this long after its last crash."""
 PROGRAMS_MAX = 1000
 
 

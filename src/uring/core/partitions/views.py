@@ -17,11 +17,10 @@ from uring.core.partitions.move_history import read_moves
 from uring.core.partitions.probation import Crashes
 from uring.core.recipes.partitions import ranges
 
-BEGIN_SECONDS, BEGIN_BY_LOAD_SECONDS = 10, 25
-"""How long a worker may take to acknowledge a new partition before it is shown as idle.
-
-Workers that balance by load get more time, because they send reports less often.
-"""
+BEGIN_SECONDS = 10
+"""How long a worker may take to acknowledge a new partition before it is shown as idle."""
+BEGIN_BY_LOAD_SECONDS = 25
+"""Replaces BEGIN_SECONDS for workers that balance by load, because they report less often."""
 
 
 def view_all(

@@ -12,13 +12,15 @@ from typing import Literal, TypeAlias
 
 from attrs import frozen
 
-RETRY_MS, RETRY_MS_MAX = 1000, 60_000
-"""The initial and maximum backoff after a failed attempt.  It doubles with each failure."""
-CRASH_MS, CRASH_MS_MAX = 3000, 300_000
-"""The initial and maximum backoff after a crash.  It applies from the second consecutive crash.
+RETRY_MS = 1000
+"""The initial backoff after a failed attempt.  It doubles with each failure."""
+RETRY_MS_MAX = 60_000
+CRASH_MS = 3000
+"""The initial backoff after a crash, which applies from the second consecutive crash.
 
-With these values, a job can crash at most 4 times in 15 seconds, and 6 times in a minute.
+With this value, a job can crash at most 4 times in 15 seconds, and 6 times in a minute.
 """
+CRASH_MS_MAX = 300_000
 SUSPECT_CRASHES = 2
 """After this many consecutive crashes, a job is suspected of killing its process.
 
@@ -30,11 +32,9 @@ ISOLATED_CRASHES = 3
 The final attempt is the last one that ``max_attempts`` allows.  In isolation, the client runs no
 other job at the same time.
 """
-ISOLATION_MS, ISOLATION_MS_MAX = 60_000, 3_600_000
-"""The initial and maximum time that other jobs wait for an isolated attempt.
-
-The time doubles with each crash.
-"""
+ISOLATION_MS = 60_000
+"""The initial time that other jobs wait for an isolated attempt.  It doubles with each crash."""
+ISOLATION_MS_MAX = 3_600_000
 
 INTERRUPTION = "interrupted: "
 """The prefix of the error message of an attempt that ended through no fault of the job."""

@@ -13,8 +13,12 @@ from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.core.recipes.stored_json import HasValue, Stored
 from uring.core.recipes.timers import Keys, Record
 
-EVENTS_MAX, TRACEBACKS_MAX, DATA_BYTES_MAX = 20, 3, 512
-"""The maximum number of events and tracebacks per timer name, and of data bytes per event."""
+EVENTS_MAX = 20
+"""The maximum number of events that are kept for each timer name."""
+TRACEBACKS_MAX = 3
+"""The maximum number of tracebacks that are kept for each timer name."""
+DATA_BYTES_MAX = 512
+"""The maximum size of the timer's data in one event."""
 NAMES_MAX = 250_000
 """The maximum number of histories (one per timer name) in a set.  The oldest are deleted first."""
 

@@ -19,9 +19,10 @@ from uring.core.ring.plans import NewNode, RingChange
 from uring.errors import Conflict, NotFound, Overloaded, UringError
 
 T = TypeVar("T")
-LARGE_BYTES, LARGE_VNODES = 1 << 14, 1 << 14
-"""A ring with at least this many bytes or vnodes is processed in a thread, because processing it
-takes several milliseconds."""
+LARGE_BYTES = 1 << 14
+"""A ring of at least this size takes several milliseconds, so it is processed in a thread."""
+LARGE_VNODES = 1 << 14
+"""A ring with at least this many vnodes is also processed in a thread."""
 DEFAULT = "mring"
 """The name of the ring that is served at /mring."""
 

@@ -23,9 +23,10 @@ NAMES_BYTES = 16 << 20
 CHANGES_BYTES = 2 << 20
 """The cache's memory limits: NAMES_BYTES for the key names of all pieces, and CHANGES_BYTES for the
 full changes, which only recently used pieces keep."""
-OVERHEAD, NAME_OVERHEAD = 200, 48
-"""The estimated memory overhead in bytes: OVERHEAD for each piece and each change, and
-NAME_OVERHEAD for each key name."""
+OVERHEAD = 200
+"""The estimated memory overhead of each cached piece and each change, in bytes."""
+NAME_OVERHEAD = 48
+"""The estimated memory overhead of each key name, in bytes."""
 SELECTIONS_MAX = 4
 """The maximum number of watched prefixes for which one piece of the history caches the matching
 notifications."""

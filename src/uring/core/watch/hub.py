@@ -53,9 +53,10 @@ as one extra event."""
 TURN_BYTES = 512 << 10
 """The number of bytes of change history that may be sent to lagging subscriptions in one reactor
 iteration.  Sending that much takes a few milliseconds."""
-VISIT_BYTES, SEARCH_BYTES = 1000, 100
-"""The fixed costs that count against TURN_BYTES, expressed in bytes: for serving one subscription,
-and for searching one cached chunk of the history."""
+VISIT_BYTES = 1000
+"""The fixed cost of serving one subscription, which counts against TURN_BYTES."""
+SEARCH_BYTES = 100
+"""The fixed cost of searching one cached chunk of the change history, counted in the same way."""
 CACHE_SECONDS = 10.0
 """How long a chunk of the change history stays cached after its last use."""
 

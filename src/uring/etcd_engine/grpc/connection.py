@@ -22,12 +22,13 @@ from uring.utils.runtime.tls_stream import TlsStream
 
 CHECK_SECONDS = 0.1
 """How often one timer checks all calls' deadlines, in seconds.  Per-call timers cost too much."""
-BUSY_SECONDS, BUSY_SECONDS_MAX = 0.5, 30.0
-"""Calls do not time out for BUSY_SECONDS after a large frame has arrived.
+BUSY_SECONDS = 0.5
+"""Calls do not time out for this long after a large frame has arrived.
 
-The reason is that their responses may be queued behind a large message.  A call's deadline is
-extended by at most BUSY_SECONDS_MAX in total.
+Their responses may be queued behind the large message.
 """
+BUSY_SECONDS_MAX = 30.0
+"""The most by which large frames can extend one call's deadline in total."""
 _FIRST_WINDOW = 65_535
 _LARGE_BYTES = h2.FRAME_BYTES // 2
 _PREFIX = struct.Struct(">BL")

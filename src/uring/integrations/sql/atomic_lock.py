@@ -18,12 +18,13 @@ from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.utils.runtime.base import monotonic
 
 L = TypeVar("L", bound=Holder)
-ROW_SECONDS, ROW_SECONDS_MAX = 0.25, 2.0
-"""The initial and maximum time to wait for the database row while holding the uring lock.
+ROW_SECONDS = 0.25
+"""The initial time to wait for the database row while holding the uring lock.
 
 The transaction that has locked the row may itself be waiting for the uring lock.  To break that
 deadlock, the uring lock is released after each wait, and the next wait is twice as long.
 """
+ROW_SECONDS_MAX = 2.0
 
 
 @contextmanager

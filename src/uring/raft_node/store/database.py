@@ -28,9 +28,10 @@ from uring.raft_node.store.tombstones import Gaps
 from uring.raft_node.store.value_log import Files, ValueLog, resolve
 from uring.utils.batching import batched
 
-SEEK_KEYS, SEEK_SECONDS = 4, 0.1
-""":meth:`Database.read_all` uses a LevelDB iterator to read SEEK_KEYS or more keys.  If the
-iterator takes longer than SEEK_SECONDS, it falls back to one ``get`` per key."""
+SEEK_KEYS = 4
+""":meth:`Database.read_all` uses a LevelDB iterator to read at least this many keys."""
+SEEK_SECONDS = 0.1
+"""If that iterator takes longer than this, ``read_all`` falls back to one ``get`` per key."""
 PART_KEYS = 2048
 """The maximum number of keys read with one iterator.  On a busy machine, reading many more could
 take longer than SEEK_SECONDS."""

@@ -50,10 +50,16 @@ from uring.raft_node.store.view import StateView
 DELETED_AT_ONCE = 1000
 """The maximum number of keys deleted in one batch.  It is limited because a batch blocks other
 writes."""
-LARGE, PENDING_MAX = 8, 24
-"""Backpressure thresholds, as multiples of ``StateStore.gather_bytes``.  Commits should wait once
-the changes that no thread is writing yet reach LARGE, or once all pending changes reach
-PENDING_MAX.  PENDING_MAX leaves room for the largest possible log entry plus some small entries."""
+LARGE = 8
+"""Commits wait once the changes that no thread is writing yet reach this size.
+
+The unit is ``StateStore.gather_bytes``.
+"""
+PENDING_MAX = 24
+"""Commits also wait once all pending changes reach this size, in the same unit as LARGE.
+
+The limit leaves room for the largest possible log entry plus some small entries.
+"""
 ROOM = 3
 """Work that can be postponed should wait while the pending changes take up this many times
 ``StateStore.gather_bytes``, or more."""

@@ -36,10 +36,14 @@ from uring.raft_node.store.state_cache import RECORD_OVERHEAD
 
 FILE_BYTES = 16 << 20
 """Once a value file has this many bytes, a new file is started after the next flush."""
-SMALL_FILE_BYTES, SMALL_FILES = 1 << 20, 8
-"""A small value log is split into about SMALL_FILES files of at least SMALL_FILE_BYTES each.  Space
-is reclaimed only by deleting whole files, so a single large file could hold several times more data
-than is still needed."""
+SMALL_FILE_BYTES = 1 << 20
+"""The minimum size of each file of a small value log."""
+SMALL_FILES = 8
+"""The approximate number of files into which a small value log is split.
+
+Space is reclaimed only by deleting whole files, so a single large file could hold several times
+more data than is still needed.
+"""
 UNFLUSHED_BYTES = WRITE_BUFFER // 2
 """LevelDB should be flushed once this many bytes were written to it since the last flush."""
 INLINE_BYTES = 4 << 20

@@ -44,12 +44,14 @@ from uring.utils.runtime.thread_pool import ReusedThreads
 if TYPE_CHECKING:
     from uring.client.context import Context
 
-FEW_SCHEDULES, EARLY_MS = 200, 4000
-"""A client with more than ``FEW_SCHEDULES`` schedules claims each run ``EARLY_MS`` in advance.
+FEW_SCHEDULES = 200
+"""A client with more schedules than this claims each run in advance.
 
-Otherwise, jobs would start late, because many runs are due at the same moment and every process has
-to read the claims of all other processes.
+Otherwise, jobs would start late: many runs are due at the same moment, and every process has to
+read the claims of all other processes.
 """
+EARLY_MS = 4000
+"""How long before its due time a client with many schedules claims a run."""
 
 
 class Runner:

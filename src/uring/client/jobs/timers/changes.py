@@ -31,10 +31,10 @@ OPERATIONS_MAX = 124
 """The maximum number of operations per transaction.  It leaves room for the operation that detects
 duplicate requests on etcd.
 """
-BULK_BATCH, BULK_WINDOW = OPERATIONS_MAX // 2, 8
-"""How many new timers a bulk change puts in one transaction, and how many transactions it sends
-concurrently.
-"""
+BULK_BATCH = OPERATIONS_MAX // 2
+"""The number of new timers that a bulk change puts in one transaction."""
+BULK_WINDOW = 8
+"""The number of transactions that a bulk change sends concurrently."""
 
 
 def as_operations(changes: Mapping[str, str | None]) -> list[dict[str, Any]]:
