@@ -18,8 +18,10 @@ from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX, Http2Error, 
 
 Headers: TypeAlias = dict[bytes, bytes]
 
-KNOWN_MAX, KNOWN_BYTES_MAX = 64, 512
-"""The maximum number of header blocks per cache, and the maximum encoded size of a cached block."""
+KNOWN_MAX = 64
+"""The maximum number of header blocks in each cache."""
+KNOWN_BYTES_MAX = 512
+"""The maximum encoded size of a cached header block."""
 FIRST_BLOCKS = 3
 """The number of header blocks at the start of a connection that are decoded through a cache shared
 by all connections.  The shared cache helps after a failover, when thousands of clients connect at
