@@ -24,7 +24,7 @@ from uring.errors import NotFound, UringError
 _INT64_MAX = (1 << 63) - 1
 PAGE_MAX = 1000
 PAGE_BYTES = 1 << 20
-"""The size limit for one page of a listing, small enough to encode in a few milliseconds."""
+"""The maximum size of one page of a listing, chosen so that a page encodes in milliseconds."""
 
 Key: TypeAlias = Annotated[str, Meta(min_length=1, max_length=KEY_BYTES_MAX)]
 Prefix: TypeAlias = Annotated[str, Meta(max_length=KEY_BYTES_MAX)]
@@ -101,7 +101,10 @@ class Task(Arguments, frozen=True):
 
 
 class ReadingTask(Task, frozen=True):
-    """A read-only task.  With ``is_stale``, it reads the node's own, possibly stale, state."""
+    """A task that only reads.
+
+    If ``is_stale`` is true, the task reads the node's local state, which may be out of date.
+    """
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         raise NotImplementedError

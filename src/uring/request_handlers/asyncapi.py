@@ -77,7 +77,8 @@ def asyncapi() -> bytes:
 
 def _command(title: str, shape: type[Any], schemas: dict[str, Any]) -> dict[str, Any]:
     """Return a command's AsyncAPI message, and add its argument types to ``schemas``."""
-    # Prefix schema names with the protocol: different protocols reuse names such as AddNode.
+    # Prefix each schema name with its protocol, because several protocols have a command with the
+    # same name, such as AddNode.
     protocol, _, name = title.partition(".")
     (arguments,), found = msgspec.json.schema_components(
         [shape], ref_template=f"#/components/schemas/{protocol}.{{name}}"

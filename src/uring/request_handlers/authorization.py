@@ -56,8 +56,9 @@ def _readable(name: str) -> Any:
 def _administrative(name: str) -> Any:
     """Build a Guard method that requires the admin role, then calls the engine's ``name``.
 
-    Unlike commands, membership changes are not authorized again when they are applied.  The node
-    therefore catches up first, so that it checks against the latest tokens.
+    These methods change the cluster's membership.  Unlike ordinary commands, such changes are not
+    authorized a second time when they are applied.  The node therefore catches up with the leader
+    first, so that its one check uses the latest tokens.
     """
 
     def call(self: Guard, *args: Any) -> Deferred[None]:
@@ -72,7 +73,10 @@ def _administrative(name: str) -> Any:
 
 @define(eq=False)
 class Guard:
-    """An :class:`Engine` that allows only what ``token`` permits (None for anonymous clients)."""
+    """An :class:`Engine` wrapper that allows only what ``token`` permits.
+
+    ``token`` is None for anonymous clients.
+    """
 
     engine: Engine
     token: Token | None = None
@@ -81,8 +85,10 @@ class Guard:
     locks: dict[str, DeferredLock] = field(init=False)
     followed_queues: dict[bytes, Any] = field(factory=dict, init=False)
     _unrestricted_revision: int = field(default=_NEVER, init=False)
-    """The token list's revision when this guard was last found to allow everything.  Permission
-    checks are skipped until that revision changes."""
+    """The revision of the token list at which this guard last had full access.
+
+    As an optimization, permission checks are skipped until the token list changes.
+    """
     _watching: WeakSet[Subscription] = field(factory=WeakSet, init=False)
     _backups: WeakSet[BackupSource] = field(factory=WeakSet, init=False)
 
@@ -114,9 +120,10 @@ class Guard:
         return refusal(self.token, permission)
 
     def check_again(self, asked: Sequence[Command | Query]) -> list[UringError | None]:
-        """Authorize each command or query against the current tokens; return its error or None.
+        """Authorize each command or query against the current tokens.
 
-        The engine calls this if the tokens changed after it received the request.
+        Return a list with an error for each forbidden item and None for each allowed item.  The
+        engine calls this method if the tokens changed after it received the request.
         """
         return [self._objection(needed(each)) for each in asked]
 
@@ -185,7 +192,10 @@ class Guard:
         return backup
 
     def end_streams(self, why: UringError, later: Callable[..., object]) -> None:
-        """Abort this guard's watches and backups.  ``later`` defers notifying the watchers."""
+        """Abort this guard's watches and backups with the error ``why``.
+
+        Watchers are not notified immediately.  The notifications are scheduled through ``later``.
+        """
         for subscription in list(self._watching):
             if subscription.mode is not Mode.ENDED:
                 missing = subscription.missing
@@ -231,7 +241,10 @@ class Guard:
         return self.engine.is_member
 
     def is_finished(self, call: Call) -> bool:
-        """Needs no permission, because the call may have removed its own token.  See Engine."""
+        """Return whether the client request identified by ``call`` has already finished.
+
+        No permission is required, because the request may have removed the client's own token.
+        """
         return self.engine.is_finished(call)
 
     def position(self) -> Position:
@@ -247,7 +260,8 @@ class Guard:
 def _within_prefixes(command: Command, token: Token) -> Command:
     """Restrict a lease revocation to leases whose keys are all within the token's prefixes.
 
-    The engine checks this when it applies the command, because keys can be attached until then.
+    The lease's keys cannot be checked here, because more keys may be attached before the revocation
+    is applied.  The returned command makes the engine check them at that point.
     """
     if isinstance(command, Stamped):
         return replace(command, command=_within_prefixes(command.command, token))

@@ -24,7 +24,7 @@ from uring.core.keyspace.records import KeyValue
 from uring.errors import BadRequest, PreconditionFailed
 
 Condition: TypeAlias = tuple[Operator, int]
-"""An operator and a number to compare a key's revision with.  A missing key has revision 0."""
+"""A precondition on a key's revision, as (operator, number).  A missing key has revision 0."""
 EXISTS: Condition = (">", 0)
 
 
@@ -38,7 +38,8 @@ def conditional(op: Put | DeleteRange, condition: Condition | None) -> Put | Del
 def repeatable(command: Any, idempotency_key: str | None, stamp: int | None = None) -> Any:
     """Wrap ``command`` so that it is applied only once per idempotency key.
 
-    Lease grants and revocations are deduplicated only if the request also has a stamp.
+    ``stamp`` is a number from the cluster that tells how old the request is.  Lease grants and
+    revocations are deduplicated only if a stamp is given.
     """
     call = call_of(idempotency_key, stamp)
     if call is not None:

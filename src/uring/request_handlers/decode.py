@@ -27,8 +27,8 @@ def decode(data: bytes | Raw, shape: type[T]) -> T:
         found: T = _decoder(shape).decode(data)  # type: ignore[arg-type]
         return found
     except msgspec.ValidationError as error:
-        # JSON does not distinguish 5.0 from 5, so accept whole floats in integer fields.  The
-        # exception is -0.0, which other parsers reject.
+        # JSON does not distinguish 5.0 from 5, so decode again and accept whole floats in integer
+        # fields.  Do not accept -0.0, because other parsers reject it as an integer.
         if "got `float`" in str(error) and b"-0" not in bytes(data):
             with suppress(msgspec.DecodeError):
                 return msgspec.json.decode(bytes(data), type=shape, strict=False)
@@ -63,8 +63,9 @@ def _bad_request(error: Exception, shape: Any) -> BadRequest:
 def _list_of(count_max: int) -> type[Any]:
     """Return a type that splits a JSON array into at most ``count_max`` undecoded elements.
 
-    Unlike ``list[Raw]`` with a maximum length, this type rejects a longer array without parsing all
-    of it.  Parsing a million small values would block all other clients.
+    The obvious alternative, ``list[Raw]`` with a maximum length, parses the whole array before it
+    checks the length.  An array of a million small values would then block all other clients.  This
+    type rejects such an array early.
     """
     fields = [(f"item{number}", Raw, None) for number in range(count_max)]
     return msgspec.defstruct("List", fields, array_like=True, forbid_unknown_fields=True)

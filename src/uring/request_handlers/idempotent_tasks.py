@@ -6,9 +6,9 @@ transaction, so a retry may send different commands than the first attempt did. 
 therefore wrapped in a :class:`~uring.core.keyspace.commands.Step`, and the first step that succeeds
 finishes the call.
 
-A finished step's record does not identify the request, so it cannot reveal that a key was reused
-for a different one.  A task therefore first *claims* its idempotency key by storing a second record
-with a digest of the request.
+A step's idempotency record does not say which request it belongs to.  On its own, it cannot detect
+a client that reuses an idempotency key for a different request.  A task therefore first *claims*
+its idempotency key by storing a second record, which holds a digest of the request.
 """
 
 from __future__ import annotations
@@ -40,8 +40,11 @@ from uring.request_handlers.arguments import Outcome, Task
 
 _WEBSOCKET_FIELDS = ("rid", "idempotency_key", "stamp")
 _EXPIRED_STAMP = 0
-"""A stamp that has always expired.  A command with this stamp is checked against an existing
-idempotency record, but never creates one."""
+"""A stamp that always counts as expired.
+
+A command with this stamp is checked against an existing idempotency record, but never creates a
+record.
+"""
 
 
 class Stamp(Task, frozen=True):
@@ -57,7 +60,8 @@ class Stamp(Task, frozen=True):
 
 async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
     """Run ``task`` and return its outcome.  Later duplicates of ``call`` have no effect."""
-    # Stamp support depends on the cluster version, which may have been raised in the meantime.
+    # Whether the cluster supports stamps depends on its version.  Catch up first, because a lagging
+    # node may not know that the version was raised.
     if call is not None and not engine.is_current():
         await engine.catch_up()
     if call is None or engine.stamp() is None:
@@ -66,8 +70,9 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
     try:
         outcome = await task.run(cast(Engine, _CallEngine(engine, call, is_claimed)))
     except (NotFound, Conflict, PreconditionFailed):  # Clients do not retry these errors.
-        # Record the rejection with a marker, not a Step.  After a successful Step, the steps of a
-        # later duplicate would report success.
+        # Record the rejection, so that a late duplicate of this request cannot take effect.  Use a
+        # no-op marker command rather than an empty Step: a Step would record a success, and the
+        # duplicate would then report success too.
         await _finish(engine, call, _marker(call.key, b"refused", call.stamp))
         raise
     except IdempotencyKeyReused:
@@ -81,11 +86,13 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
 
 
 async def _claim(engine: Engine, task: Task, call: Call) -> bool:
-    """Bind the call's idempotency key to ``task``, and return whether the claim exists.
+    """Reserve the call's idempotency key for ``task``, by storing a digest of the task.
 
-    Returns False if the call has already finished without a claim: either the claim has expired, or
-    the key was used for a key-value write or on a 0.4 node.  Raises IdempotencyKeyReused if a
-    different task has claimed the key.
+    Return True if the key is reserved for this task.  Return False if the call has already finished
+    and there is no reservation.  That happens if the reservation has expired, or if the key was
+    used for a key-value write or on a 0.4 node.
+
+    Raises IdempotencyKeyReused if the key is reserved for a different task.
     """
     await engine.catch_up()
     fields = msgspec.to_builtins(task, order="sorted")
@@ -111,8 +118,8 @@ def _digest(data: bytes) -> bytes:
 def _marker(key: str, content: bytes, stamp: int) -> Stamped:
     """Return a no-op command that only stores an idempotency record with a hash of ``content``.
 
-    The command revokes lease 0, which never exists.  An empty transaction would not work, because
-    the engine treats it as a query and stores no record.
+    The no-op is a revocation of lease 0, which never exists.  An empty transaction would be a more
+    obvious no-op, but the engine treats it as a query and stores no record.
     """
     return Stamped(key, RevokeWithin(0, (content,)), stamp)
 
@@ -126,23 +133,29 @@ async def _finish(engine: Engine, call: Call, command: Stamped) -> None:
         if not engine.is_finished(call):
             await write(engine, command)
     except (StampExpired, IdempotencyKeyReused):
-        pass  # Duplicates get the same error, so they cannot take effect either.
+        pass  # A duplicate request would get the same error, so it cannot take effect either.
     except UringError as error:
         raise OutcomeUnknown(f"the end of the request could not be recorded: {error}") from error
 
 
 @define(eq=False)
 class _CallEngine:
-    """An engine wrapper that marks each write as a step of one call."""
+    """An engine wrapper that wraps each write in a Step, so that a retry cannot apply it twice."""
 
     _engine: Engine
     _call: Call
     _is_claimed: bool
-    """Whether the call's key is bound to this request.  If not, a transaction that is skipped as a
-    duplicate may belong to another request, so its outcome is reported as unknown."""
+    """Whether the idempotency key is known to be reserved for this request.
+
+    If False, a transaction that the engine skips as a duplicate may have come from a different
+    request.  Transaction results are then reported as unknown.
+    """
     _has_finished: bool = False
-    """Whether this attempt has committed its transaction.  Later writes are cleanup, and are not
-    wrapped in steps because the finished call would block them."""
+    """Whether this attempt has committed its transaction.
+
+    Any writes after that are cleanup.  They are not wrapped in a Step, because the engine would
+    skip them as duplicates.
+    """
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._engine, name)

@@ -1,11 +1,12 @@
 """Counts the waiting timers that have a concurrency key, and finds the largest backlogs.
 
-A key's *backlog* is the number of its timers that are due but have not started.  The by-time index
-sorts timers by period (a fixed span of due times), then by concurrency key.
+A concurrency key's *backlog* is the number of its timers that are due but have not started.  The
+by-time index sorts timers by period (a fixed span of due times), then by concurrency key.
 
-The work is bounded regardless of the number of timers and keys.  Whole periods and per-key backlogs
-use count-only range queries, which a node updates incrementally.  Individual entries are read only
-at the start of the index, and in the period that contains a count's cutoff time.
+Counting takes a bounded amount of work, however many timers and keys there are.  Whole periods and
+backlogs are counted with count-only range queries, which are cheap because a node updates their
+results incrementally.  Individual index entries are read in only two places: at the start of the
+index, and in the period that contains the cutoff time.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ SLOTS_MAX = 10_000
 RUNNING_KEYS_MAX = 1000
 """The maximum number of concurrency keys with running timers whose backlogs are counted."""
 CANDIDATES_MAX = 50
-"""How many more concurrency keys are counted, chosen by frequency among the oldest due timers."""
+"""The number of additional concurrency keys whose backlogs are counted.
+
+These are the keys that occur most often among the oldest due timers.
+"""
 RANGES_PER_READ = 100
 """The number of ranges per read request.  etcd allows at most 128."""
 
@@ -78,8 +82,11 @@ class KeyedCounts:
 class _Scan:
     positions: list[Position] = field(factory=list)
     skipped: list[Position] = field(factory=list)
-    """The last entry of each full page.  The scan skipped the remaining timers with the same
-    concurrency key and period."""
+    """The last entry of each full page.
+
+    After each of these entries, the scan skipped the remaining timers that have the same
+    concurrency key and period.
+    """
     is_complete: bool = False
 
 
@@ -110,8 +117,9 @@ class KeyedCounter:
             limited = await self._count_before(now + 1)
         else:
             limited = sum(backlogs[key] for key in saturated)
-            # Count the saturated keys before the total.  In the opposite order, a timer that starts
-            # between the two reads would be reported as late.
+            # Timers whose concurrency key is at its limit (saturated) do not count as late, so
+            # subtract them from the total.  Count them before the total: in the opposite order, a
+            # timer that starts between the two reads would be reported as late.
             excused = await self._count_by_key(saturated, late_before)
             late = await self._count_before(late_before) - sum(excused.values())
         examples = sorted(
@@ -134,7 +142,11 @@ class KeyedCounter:
         )
 
     def _candidates(self, oldest: _Scan, now: int) -> list[str]:
-        """Return the concurrency keys that are saturated or likely to have the largest backlogs."""
+        """Return the concurrency keys whose backlogs are worth counting.
+
+        These are the keys that are at their concurrency limit, and those likely to have the largest
+        backlogs.
+        """
         limits = self._limits
         running = sorted(limits.running, key=lambda key: key not in limits.saturated)
         seen = Counter(each.concurrency_key for each in oldest.positions if each.time <= now)

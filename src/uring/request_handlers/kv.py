@@ -61,8 +61,12 @@ def value_bytes(value: str | Base64) -> bytes:
 
 
 def _name(key: str | Base64) -> bytes:
-    """Return the internal name for a key in a transaction.  Raises BadRequest if it is too long."""
-    # For ASCII, the decoder's character limit is also the byte limit.
+    """Return the internal name for a key in a transaction.
+
+    Raises BadRequest if the key is empty or too long.
+    """
+    # An ASCII key needs no size check: it has one byte per character, and the decoder has already
+    # limited the number of characters.
     if type(key) is str and key.isascii():
         return CLIENT + key.encode()
     return key_name(value_bytes(key))
@@ -342,7 +346,10 @@ def _operation(operation: Operation) -> Op:
 
 
 def found(result: Any) -> KeyValue | None:
-    """Return the key that an operation read, or its previous state for a put or delete."""
+    """Return the stored key from an operation's result, or None if the key did not exist.
+
+    For a put or a delete, this is the key as it was before the operation.
+    """
     if type(result) is commands.PutResult:
         return result.previous
     items = result.items if type(result) is commands.RangeResult else result.previous

@@ -35,14 +35,16 @@ from uring.errors import NotFound
 from uring.utils.batching import batched
 
 SEARCH_QUERIES = 16
-"""The maximum number of lease listings per search.  One may not be enough, because the etcd engine
-returns short pages."""
+"""The maximum number of lease queries in one search for locks.
+
+A search may need several queries, because the etcd engine returns only a few leases at a time.
+"""
 QUEUES_PER_READ = 100
-"""The number of queues per read request, kept below the limit on operations per transaction."""
+"""The number of lock queues to read per request.  Must fit in one transaction."""
 PAGE_KEYS = 1000
 PAGE_BYTES = 256 << 10
 FEW_TURNS = 500
-"""With more turns than this, sorting and JSON conversion run in a thread."""
+"""Queues with more holders and waiters than this are processed in a thread, not in the reactor."""
 
 
 @frozen
@@ -53,7 +55,7 @@ class Turn:
     limit: float
     """The maximum number of simultaneous holders this process allows; infinite for a reader."""
     value: bytes
-    """The value that the process stored, without the marker that encodes ``limit``."""
+    """The value that the process stored, without the part that encodes ``limit``."""
 
     @classmethod
     def of(cls, item: KeyValue) -> Turn:
@@ -84,8 +86,8 @@ class Queue:
 def _is_turn(name: bytes, item: KeyValue) -> bool:
     """Return whether ``item`` is a key in the queue of the lock ``name``.
 
-    Worker keys also end with their lease ID and so look like queue keys.  They are excluded,
-    because breaking a lock must not revoke a worker's lease.
+    A worker's key ends with its lease ID, just like a key in a lock's queue.  Worker keys are
+    excluded, because breaking a lock must not revoke a worker's lease.
     """
     return is_in_queue(name, item.key, item.lease) and not is_worker_key(item.key)
 
@@ -155,9 +157,11 @@ def _page(name: bytes, start: bytes = b"") -> Range:
 async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
     """Remove all of a lock's holders, or only the holder or waiter with the fencing ``token``.
 
-    Their leases are revoked, as if the processes had died.  Deleting only the key is not enough,
-    because etcd and REST clients would not notice it.  Returns the removed turns.  Raises NotFound
-    and other UringErrors.
+    Their leases are revoked, as if the processes had died.  Deleting only their keys would not be
+    enough, because etcd and REST clients would not notice the deletion.
+
+    Return the removed holders and waiters.  Raises NotFound if nobody holds the lock, or if no
+    process has that token.
     """
     engine.require(needed(DeleteRange(CLIENT + name + b"/")))
     text = name.decode(errors="replace")

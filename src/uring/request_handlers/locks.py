@@ -17,7 +17,10 @@ class _LockKey(Arguments, frozen=True):
     lease: Id
 
     def key(self) -> bytes:
-        """Return the internal name of this client's key in the lock's queue.  Raises BadRequest."""
+        """Return the internal name of this client's key in the lock's queue.
+
+        Raises BadRequest if the lock's name is invalid or too long.
+        """
         if not is_valid_name(self.name):
             raise BadRequest(f"the name of the lock is not valid: {NAME_RULE}")
         return key_name(lock_key(self.name, self.lease))
@@ -39,7 +42,7 @@ class Unlock(_LockKey, frozen=True):
 
     def commands(self) -> Retryable:
         key = self.key()
-        # The delete makes this transaction a write, so the comparison goes through the log and is
-        # evaluated immediately before the revocation.
+        # The transaction only checks the token.  The delete is there to make it a write, so that it
+        # goes through the Raft log and is evaluated immediately before the revocation.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
         return Retryable([check, Revoke(self.lease)])

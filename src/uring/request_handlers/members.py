@@ -77,7 +77,8 @@ class RemoveNode(MemberChange, frozen=True):
     force: bool = False
 
     def apply(self, engine: Engine) -> Deferred[None]:
-        if self.id == engine.status()["id"]:  # A removed node might not deliver its reply.
+        # Refuse to remove this node itself, because it might then be unable to send the reply.
+        if self.id == engine.status()["id"]:
             raise Conflict(
                 f"a node cannot remove itself; ask another member to remove node {self.id}"
             )

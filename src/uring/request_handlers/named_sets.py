@@ -22,7 +22,7 @@ def prefix_range(prefix: str, **options: Any) -> Range:
 
 
 async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:
-    """Return the set names under ``prefix``: the key segments between it and the next slash."""
+    """Return the names of the sets whose keys have the form ``<prefix><name>/...``."""
     everything = prefix_range(prefix, limit=SETS_MAX, keys_only=True, delimiter=b"/")
     (found,) = await read(engine, replace(everything, prefix=len(everything.key)), stale=is_stale)
     names = []

@@ -29,7 +29,7 @@ class GetFindings(Task, frozen=True):
     """Whether the client uses TLS.  If so, suggested commands use https:// addresses too."""
 
     async def run(self, engine: Engine) -> Outcome:
-        # Imported lazily to save memory.
+        # Import the diagnosis modules only when they are needed, to save memory.
         from uring.core.diagnosis.cluster_view import SECURE
         from uring.core.diagnosis.diagnose import diagnose_from_node
 

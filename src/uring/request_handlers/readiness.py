@@ -9,14 +9,16 @@ from uring.core.engine.interface import Engine
 from uring.request_handlers.arguments import Outcome, Task
 
 DISK_FREE_BYTES_MIN = 64 * 2**20
-"""The "disk" check fails below this much free space, because the node is about to stop."""
+"""The "disk" check fails if fewer bytes than this are free, as the node is then about to stop."""
 BEHIND_MAX = 10_000
 """The "applied" check fails if more committed entries than this are waiting to be applied."""
 
 TOLERATED = ("disk", "alarms")
-"""Checks whose failure does not make a node unready.  A node with a nearly full disk still serves
-reads and deletes, and all nodes' disks may fill up at the same time.  The same applies to etcd's
-alarms."""
+"""Checks whose failure does not make a node unready.
+
+A full disk or an etcd alarm may affect all nodes at the same time, which would leave no node ready.
+Such nodes can still serve reads and deletes.
+"""
 
 Checks: TypeAlias = Mapping[str, tuple[bool, str]]
 """Maps each check's name to whether it passed and a detail message."""
@@ -29,8 +31,8 @@ def ready(status: dict[str, Any], disk_free: float) -> Checks:
     unavailable = status["unavailable"]
     is_full = 0 <= disk_free < DISK_FREE_BYTES_MIN or "space" in status["fault_codes"]
     is_faulty = any(code not in ("space", "alarm") for code in status["fault_codes"])
-    # /readyz needs no token, so the cluster ID lets any client verify that it reached the right
-    # one.
+    # Include the cluster ID, so that even a client without a token can verify that it has reached
+    # the right cluster.
     member = f"node {status['id']} of cluster {status['cluster']}" if is_member else unavailable
     faults = f"{', '.join(status['fault_codes'])}: {'; '.join(status['faults'])}"
     left = [f"{int(disk_free)} bytes left"] if disk_free >= 0 else []

@@ -34,8 +34,8 @@ TITLES = {
 }
 
 PIECES_BYTES = 4 << 20
-"""A transaction's reply is encoded over several reactor iterations if its values exceed
-this size."""
+"""If the values in a transaction's reply exceed this many bytes, the reply is encoded in chunks,
+over several reactor iterations."""
 ESCAPE_BYTES = len("\\u0000")
 """The worst-case JSON size of one byte of a value."""
 
@@ -57,7 +57,8 @@ class Response(Struct, frozen=True, gc=False):
 
     def headers(self) -> list[tuple[bytes, bytes]]:
         found = [(b"Content-Type", self.kind), (b"Content-Length", b"%d" % len(self.body))]
-        # In a 304, these headers would describe the client's cached value (RFC 9110, 8.6).
+        # Omit these headers from a 304 Not Modified response, where they would be taken to describe
+        # the client's cached value (RFC 9110, 8.6).
         if self.code == 304:
             found.clear()
         if self.etag is not None:
@@ -119,7 +120,7 @@ class _TextReply(Struct, frozen=True, gc=False):
 
 
 Encode: TypeAlias = Callable[[Any], Any]
-"""Serializes an outgoing message.  This produces JSON, except for an in-process client."""
+"""A function that serializes an outgoing message, to JSON unless the client is in-process."""
 
 
 def reply(rid: int, code: int, data: Any, encode: Encode = dumps) -> Any:
@@ -177,8 +178,8 @@ def large_reply(arguments: Any, result: Any) -> LargeReply:
 def outcome_reply(arguments: Any, outcome: Outcome, encode: Encode = dumps) -> Any:
     """Return a reply with the status and data from ``outcome``, ignoring its error.
 
-    A write that the current state prevents, such as a failed compare-and-swap, is answered with
-    that state as its data, rather than with an error object.
+    For example, the reply to a failed compare-and-swap has the key's current value as its data, and
+    no error object.
     """
     status, data, _ = outcome
     return reply(getattr(arguments, "rid", 0), status, data, encode)  # REST requests have no rid.
@@ -195,7 +196,7 @@ class BatchReply:
     bytes_max: int
     done: Callable[[bytes], None]
     with_rids: bool = True
-    """Whether to keep ``rid``, the first field of each reply."""
+    """If False, the request ID ``rid``, which is the first field, is removed from each reply."""
     _replies: dict[int, bytes] = field(factory=dict, init=False)
     _size: int = field(default=0, init=False)
     _wasted: int = field(default=0, init=False)
@@ -206,7 +207,8 @@ class BatchReply:
         is_read = isinstance(arguments, Read)
         size = result_size(arguments, result)
         if self._wasted > self.bytes_max:
-            # Too much encoding has been wasted, so assume worst-case escaping from here on.
+            # Too many replies were encoded only to be discarded.  From here on, assume that every
+            # byte needs JSON escaping, so that a reply is encoded only if its values will fit.
             size *= ESCAPE_BYTES
         if self._size + size > self.bytes_max:
             self._add(position, self._too_large(getattr(arguments, "rid", 0), is_read))
@@ -216,8 +218,8 @@ class BatchReply:
     def put(self, position: int, reply: bytes, is_read: bool = True) -> None:
         """Add the encoded reply for the command at ``position``.
 
-        ``is_read`` means that the command changed nothing, which selects the error for an oversized
-        reply.
+        A reply that does not fit is replaced by an error: TooLarge if ``is_read`` is true,
+        otherwise OutcomeUnknown, because the write has already been applied.
         """
         if self._size + len(reply) > self.bytes_max:
             self._wasted += len(reply)

@@ -68,7 +68,7 @@ class SetSize(ChangingTask, frozen=True):
     strategy: Literal["continuous", "minimal"] = "minimal"
     replicas: Annotated[int, Meta(ge=1, le=REPLICAS_MAX)] = 1
     hold: bool | None = None
-    """Whether a worker's vnodes wait for it to return after it exits.  None keeps the setting."""
+    """Whether an exited worker keeps its vnodes until it returns.  None leaves this unchanged."""
 
     async def run(self, engine: Engine) -> Outcome:
         rings = _changeable(engine)
@@ -140,7 +140,7 @@ class Plan(Change, View, frozen=True):
 
 
 class PlannedChange(Change, frozen=True, kw_only=True):
-    """The ``plan`` field of a Plan reply."""
+    """A change to commit, as returned in the ``plan`` field of the reply to Plan."""
 
     revision: Revision
     digest: Annotated[str, Meta(max_length=64)]

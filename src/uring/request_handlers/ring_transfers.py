@@ -23,10 +23,12 @@ Count: TypeAlias = Annotated[int, Meta(ge=1, le=transfers.LIMIT_MAX)]
 
 
 def _show_transfer(handoff: dict[str, Any], found: transfers.Transfers) -> None:
-    """Add the vnode's transfer to ``handoff``, even if the transfer can only be cancelled.
+    """If the vnode's owner has begun a transfer, add the transfer's state to ``handoff``.
 
-    The caller must read the transfers before the ring.  Otherwise, a handoff that finishes between
-    the two reads would appear to have been cancelled.
+    The transfer is shown even if it can no longer finish and must be cancelled.
+
+    The caller must read the transfers before it reads the ring.  Otherwise, a handoff that finishes
+    between the two reads would appear to have been cancelled.
     """
     began, transfer = found.by_vnode.get(handoff["vnode"], (0, None))
     if transfer is not None and transfer.source == handoff["owner"]:

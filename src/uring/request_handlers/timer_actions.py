@@ -30,7 +30,7 @@ from uring.request_handlers.timer_sets import require_set, set_warning
 from uring.utils.batching import batched
 
 NAMES_PER_TXN = 16
-"""Timers per transaction.  This many fit into one etcd request even with the largest data."""
+"""The number of timers per transaction.  Even the largest timers then fit in one etcd request."""
 
 Changes: TypeAlias = dict[str, str | None]
 
@@ -40,7 +40,7 @@ class SteerTimer(ChangingTask, frozen=True):
     timer: str
     action: Literal["trigger", "retry", "cancel"]
     caller: str
-    """Who made the request.  The timer's history shows this in place of a process name."""
+    """Who made the request.  The timer's history shows this name instead of a worker's name."""
 
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
@@ -107,8 +107,8 @@ class Cancellation:
         except _Contended:
             if len(names) > 1:
                 return sum([await self._commit(engine, [name], plan) for name in names])
-        # Every conditional attempt lost a race, so delete the timer unconditionally.  A timer that
-        # runs continuously is the one an operator most needs to be able to stop.
+        # The timer changed during every attempt to cancel it, so delete it unconditionally.  Giving
+        # up would leave operators unable to stop a timer that runs continuously.
         (stored,) = await read_timers(engine, self.keys, names)
         if not (changes := plan(stored)):
             return 0

@@ -23,8 +23,10 @@ from uring.request_handlers.timer_counts import GetTimers
 
 TICK_SECONDS = 1.0
 COUNTING_SHARE = 0.02
-"""The fraction of time that may be spent counting backlogs.  If counting takes longer, it is
-skipped for some chart steps."""
+"""The maximum fraction of time to spend on counting the timers that are due.
+
+If counting is slow, it is skipped for some of the charts' data points.
+"""
 _log = Logger(namespace="uring.timers")
 
 
@@ -32,7 +34,8 @@ class GetTimerChart(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        # Charts are kept outside the keyspace, so read one of the set's keys to check permission.
+        # Charts are not stored in keys, so no key permission protects them.  Read one of the set's
+        # keys to check that the client may see the set.
         await read(engine, prefix_range(Keys(self.name).prefix, limit=1), stale=is_stale)
         activities = engine.measures.timers
         if engine.is_remote:
@@ -51,8 +54,9 @@ class GetTimerChart(ReadingTask, frozen=True):
 class ChartSteps:
     """Advances all charts by one data point (a *step*) at each multiple of ``STEP_SECONDS``.
 
-    It also counts each set's backlog of due timers.  A timer becomes due without any write, so the
-    backlog cannot be derived from changes and is counted in this node's copy of the indexes.
+    Each step also counts every set's backlog, that is, its timers that are due.  The backlog cannot
+    be tracked by observing writes, because a timer becomes due without any write.  It is counted in
+    this node's copy of the timer indexes instead.
     """
 
     _engine: Engine
@@ -82,7 +86,7 @@ class ChartSteps:
         self._is_counting = True
         began = time.monotonic()
         try:
-            with suppress(UringError):  # A later step will retry.
+            with suppress(UringError):  # The backlogs will be counted again for a later data point.
                 names = await set_names(self._engine, PREFIX, is_stale=True)
                 names = [name for name in names if len(name.encode()) <= SET_NAME_BYTES_MAX]
                 self._forget_others({name.encode() for name in names})
@@ -93,7 +97,10 @@ class ChartSteps:
             self._rest = (time.monotonic() - began) / COUNTING_SHARE
 
     def _forget_others(self, existing: set[bytes]) -> None:
-        """Drop the charts of deleted sets once they show no activity, or when space runs out."""
+        """Drop the charts of timer sets that are not in ``existing``.
+
+        A chart that still shows activity is kept, unless the maximum number of charts is reached.
+        """
         sets = self._engine.measures.timers.sets
         is_full = len(sets) >= CHARTED_SETS_MAX
         for name in sets.keys() - existing:
@@ -105,7 +112,8 @@ class ChartSteps:
     async def _count_set(self, name: str, before: int) -> None:
         """Count the set's timers that were due before ``before`` (in milliseconds).
 
-        ``before`` falls on a period boundary of the keyed index, so one range per index is enough.
+        The index of timers with a concurrency key groups them into fixed time periods.  ``before``
+        must be the start of such a period, so that a single range query can count that index.
         """
         activity = self._engine.measures.timers.add(name.encode())
         if activity is None:

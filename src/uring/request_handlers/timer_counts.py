@@ -2,7 +2,8 @@
 
 The counts come from a set's indexes, so the timers and their data are not read.  A node caches a
 range's count and updates it incrementally (``core/keyspace/paging.py``), but only if the range's
-start key stays the same.  Counted ranges must therefore never start at the current time.
+start key stays the same.  To benefit from this cache, a counted range must never start at a key
+derived from the current time.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.request_handlers.timer_sets import similar_set
 
 EXAMINED_MAX = 10_000
-"""The maximum number of failures, and of claims, to read per set.  The rest are only counted."""
+"""The maximum number of failed timers, and of running timers, to examine in each set.
+
+Any further timers are only counted.
+"""
 EXAMPLES_MAX = 5
 UNNAMED_WORKER = "an unknown process"
 
@@ -166,22 +170,23 @@ def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
 
 
 def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
-    """Return whether the worker that made a claim is still alive.
+    """Return whether the worker that claimed a timer for running is still alive.
 
-    ``since`` maps each worker's key to its create revision.
+    ``item`` is the claim's key, and ``claim`` its decoded value.  ``since`` maps each worker's key
+    to its create revision.
     """
-    # The worker must be older than the claim: after the data is copied to another cluster, a new
-    # worker can get the same lease ID.
+    # A matching lease ID is not enough, because a new worker can get the same ID after the data is
+    # copied to another cluster.  The worker's key must also be older than the claim.
     return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
 
 
 def _claims(
     keys: Keys, runs: RangeResult, workers: RangeResult
 ) -> tuple[list[tuple[ClaimInfo, str]], list[tuple[int, str]]]:
-    """Split the claims into running and interrupted timers.
+    """Split the timers that workers have claimed into running and interrupted timers.
 
-    Return (claim, name) pairs for the running timers, oldest first, and (start time, name) pairs
-    for the timers whose worker has died.
+    A timer is interrupted if its worker has died.  Return two lists: (claim, name) pairs for the
+    running timers, oldest first, and (start time, name) pairs for the interrupted timers.
     """
     since = {item.key: item.create_revision for item in workers.items}
     running = []
@@ -197,9 +202,10 @@ def _claims(
 
 
 def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
-    """Classify failures as crashing, hanging or failed.
+    """Classify the recorded failures as "crashing", "hanging" or "failed".
 
-    Return ``{problem: {timer: detail}}``, and the number of failure keys that are harmless.
+    Return ``{category: {timer name: detail}}``, and the number of records that are in no category
+    and so are not reported as problems.
     """
     problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
     for item in failed.items:
@@ -228,7 +234,7 @@ async def _blocking(
 ) -> dict[str, str]:
     """Find recurring timers that have been running so long that their next run is late.
 
-    Return a description for each timer's name.
+    Return a dictionary that maps each such timer's name to a description of the problem.
     """
     blocking = {}
     for claim, name in running:

@@ -29,7 +29,7 @@ from uring.request_handlers.timer_sets import require_set
 from uring.utils.batching import batched
 
 NAMES_PER_READ = 40
-"""Timers per read request.  Each timer has three keys, and etcd allows 128 reads per request."""
+"""The number of timers per read request.  Each has three keys, and etcd allows 128 reads."""
 
 
 class OneTimer(Arguments, frozen=True):
@@ -136,8 +136,9 @@ def final_state(events: Sequence[Event]) -> str:
         outcomes[:1] == ["skipped"] and "cancelled" not in outcomes
     ):
         return "succeeded"
-    # Check the last two events, because a run can fail after the timer was cancelled.  "gone"
-    # covers 0.4 processes, which delete timers without recording an event.
+    # Look for a cancellation in both of the last two events, because a run that was in progress can
+    # still fail after the cancellation.  The state is "gone" if a 0.4 process deleted the timer,
+    # because that release records no event.
     return "cancelled" if "cancelled" in outcomes else "gone"
 
 

@@ -65,7 +65,7 @@ _STATES = {
 }
 """The timer states that each filter matches.  Filters not listed here do not check the state."""
 _STATUSES = {"paused": "paused", "retrying": "retrying", "given_up": GIVEN_UP}
-"""The filters that match on a timer's ``status`` field, and the status that each one matches."""
+"""For the filters that test a timer's ``status`` field, the status that each filter requires."""
 
 
 class Search(Arguments, frozen=True):
@@ -200,7 +200,7 @@ class _Scan:
         if len(matches) > self.search.limit:
             del matches[self.search.limit :]
             end = matches[-1][0]
-        # Remove duplicates: an outdated index entry can list a timer under a second due time.
+        # Remove duplicate names.  An outdated index entry can make a timer appear twice.
         names = dict.fromkeys(name for _, name in matches)
         return list(names), None if end is None else end.hex()
 
@@ -225,9 +225,10 @@ class _Scan:
         return position.name if self._suits(position.concurrency_key) else None
 
     def _ended(self, history: KeyValue) -> bool:
-        """Return whether the history's final state matches a "succeeded" or "cancelled" filter.
+        """Return whether the timer ended in the state that the search asks for.
 
-        Always true for other filters.
+        This check applies only to searches for "succeeded" or "cancelled" timers.  For any other
+        search, return True.
         """
         state = self.search.state
         return state not in _FINISHED or state == final_state(

@@ -39,9 +39,10 @@ async def require_set(engine: Engine, name: str, is_stale: bool = False) -> None
 
 
 async def set_warning(engine: Engine, name: str, is_stale: bool = False) -> dict[str, str]:
-    """Return a ``warning`` field to add to an empty reply if the set is unknown.
+    """Return ``{"warning": ...}`` if the set is unknown, otherwise an empty dictionary.
 
-    This is not an error, because existing programs expect an empty result for an unknown set.
+    Callers add the result to an empty reply.  They cannot raise an error instead, because existing
+    programs expect an empty result for an unknown set.
     """
     message = await unknown_set(engine, name, is_stale)
     return {"warning": message} if message else {}

@@ -71,7 +71,8 @@ class CancelTimers(ChangingTask, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
-        # Check on the first page only, because cancelling that page may empty the set.
+        # Check that the set exists only for the first page.  By a later page, the cancellations may
+        # have removed all of the set's keys.
         if not self.chosen.cursor:
             await require_set(engine, self.name)
         cancellation = Cancellation(keys, self.caller, self.chosen.concurrency_key)
@@ -94,8 +95,8 @@ class CancelTimers(ChangingTask, frozen=True):
         if chosen.concurrency_key is None:
             limit = SCANNED_MAX if chosen.dry_run else PAGE_TIMERS_MAX
             query = replace(query, limit=limit, keys_only=True)
-        # Read the timers themselves, because the concurrency key indexes omit timers that are
-        # running or have been given up.
+        # To filter by concurrency key, read the timers' values.  The concurrency key indexes cannot
+        # be used, because they omit timers that are running or have been given up.
         else:
             query = replace(query, limit=SCANNED_MAX, size=PAGE_BYTES)
         (page,) = await read(engine, query)

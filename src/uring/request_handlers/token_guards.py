@@ -15,7 +15,10 @@ from uring.request_handlers.authorization import WHO, Guard
 from uring.request_handlers.client_limits import Limits
 
 ADDRESSES_MAX = 4096
-"""The maximum number of addresses to track.  The least recent one is evicted first."""
+"""The maximum number of client addresses whose failed authentications are counted.
+
+The address that failed least recently is evicted first.
+"""
 
 _log = Logger(namespace="uring.tokens")
 
@@ -31,7 +34,7 @@ class Failures:
     limits: Limits
     clock: Any
     _counts: dict[str, tuple[int, float]] = field(factory=dict, init=False)
-    """For each address, the number of failures in the current period and the time of the first."""
+    """Maps each address to (number of failures in the current period, time the period began)."""
 
     def add(self, address: str) -> Unauthorized | TooManyFailures:
         now = self.clock.seconds()
@@ -76,7 +79,10 @@ class TokenGuards:
         return self.anonymous if token is None else self.for_token(token)
 
     def for_header(self, authorization: str | None, address: str) -> Guard:
-        """Return the guard for an Authorization header; raises like :meth:`authenticate`."""
+        """Return the guard for an Authorization header.
+
+        Raises Unauthorized if it is not a bearer token.  See :meth:`authenticate` for other errors.
+        """
         if authorization is None or not self.engine.access.required:
             return self.anonymous
         scheme, _, text = authorization.strip().partition(" ")
@@ -85,9 +91,11 @@ class TokenGuards:
         return self.authenticate(text.strip(), address)
 
     def authenticate(self, text: str, address: str) -> Guard:
-        """Return the guard for a token.  Raises Unauthorized, TooManyFailures or Unavailable.
+        """Return the guard for the token that a client sent as ``text``.
 
-        Any text is accepted while the cluster has no tokens.
+        Any text is accepted while the cluster has no tokens.  Raises Unauthorized if the token is
+        unknown, or TooManyFailures if ``address`` has sent too many unknown tokens.  Raises
+        Unavailable instead if this node is lagging, because it may not know the token yet.
         """
         access = self.engine.access
         token = access.find(text)
@@ -111,9 +119,9 @@ class TokenGuards:
     def _tokens_changed(self) -> None:
         """Close the watches and backups of clients that are no longer authorized.
 
-        This runs before those clients receive any change that was applied together with the token's
-        removal.  Their final messages are sent in a later reactor iteration, where an exception
-        cannot harm the node.
+        This callback runs before watch events are delivered, so a client does not see changes that
+        were applied together with its token's removal.  The clients are notified in a later reactor
+        iteration, so that an exception while notifying them cannot harm the node.
         """
         for guard in (self.anonymous, *self._by_token.values()):
             why = guard.check_token()

@@ -20,7 +20,7 @@ class AddToken(Task, frozen=True):
     certificate: bool = False
 
     async def run(self, engine: Engine, shown: str | None = None) -> Outcome:
-        """``shown`` is the name in the requesting client's certificate, if it presented one."""
+        """Create the token.  ``shown`` is the name in the caller's TLS certificate, if any."""
         token_id, secret = tokens.new_id_and_secret()
         token = tokens.Token(
             token_id,

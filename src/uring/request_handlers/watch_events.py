@@ -21,8 +21,10 @@ from uring.request_handlers.kv import found, previous_value
 from uring.request_handlers.values import dumps, key_to_json, text_or_base64
 
 CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "uring": b""}
-"""The internal key prefix that each channel watches.  The "uring" channel has none, because its
-events are local to one node."""
+"""The internal key prefix that each channel watches.
+
+The prefix of the "uring" channel is empty, because its events are local to one node.
+"""
 VNODES_MAX = 16_384
 """The maximum number of vnodes in one chunk of a ring snapshot."""
 
@@ -44,10 +46,10 @@ def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
 
 
 def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
-    """Return the notification that completes each revision in ``batch``.
+    """Map each revision in ``batch`` to the last notification of that revision.
 
     A client may resume after a revision only once it has received all of that revision's events.
-    The result is empty if the batch's revision continues in the next batch.
+    The result is therefore empty if the events continue in the next batch.
     """
     if batch[-1].has_more:
         return {}
@@ -59,7 +61,8 @@ def message_tails(
 ) -> Sequence[bytes]:
     """Return the WebSocket messages for ``batch``, without their opening ``{"Msg":{"rid":N,``.
 
-    Only the opening differs between clients, so these tails are cached and shared.
+    Only the opening differs between clients, so the rest of each message (its tail) is encoded once
+    and cached for all clients.
     """
     key = (channel, prefix, len(batch))
     encoded = batch[0].encoded

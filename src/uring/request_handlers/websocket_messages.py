@@ -89,9 +89,10 @@ Commands: TypeAlias = dict[str, type[Any]]
 
 
 def _with_rid(shapes: Iterable[type[Arguments]]) -> Commands:
-    """Derive WebSocket commands from request types by adding ``rid``.
+    """Derive WebSocket commands from request types by adding the request ID field ``rid``.
 
-    Tasks that write also get ``idempotency_key`` and ``stamp``, which REST sends as headers.
+    Tasks that write also get the fields ``idempotency_key`` and ``stamp``.  In REST, these two
+    values are sent as headers.
     """
     found: Commands = {}
     for shape in shapes:
@@ -136,7 +137,10 @@ def check_as(arguments: As) -> Commands:
 
 
 def decode_message(data: bytes | Raw, commands: Commands) -> Any:
-    """Decode a message into the struct type that ``commands`` has for it.  Raises BadRequest."""
+    """Decode a message into its command's struct type, which is looked up in ``commands``.
+
+    Raises BadRequest if the command is unknown or the message is invalid.
+    """
     name, arguments = _split(data)
     if name not in commands:
         if commands is CONTROL:
@@ -153,7 +157,10 @@ def decode_message(data: bytes | Raw, commands: Commands) -> Any:
 
 
 def _split(data: bytes | Raw) -> tuple[str, Raw]:
-    """Split a message into its command name and undecoded arguments.  Raises BadRequest."""
+    """Split a message into its command name and undecoded arguments.
+
+    Raises BadRequest unless the message is a JSON object with exactly one field.
+    """
     fields = decode(data, _FIELDS)
     if len(fields) != 1:
         raise BadRequest(

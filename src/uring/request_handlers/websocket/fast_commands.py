@@ -45,7 +45,7 @@ class _Put(_Get):
 
 
 class _Reply(Struct, gc=False):
-    """The fields needed to reply to a put.  The value is omitted to save memory."""
+    """The fields needed to reply to a put.  The stored value is omitted to save memory."""
 
     rid: int
     has_revision: bool
@@ -100,8 +100,9 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
 def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | None:
     """Encode the replies to requests from :func:`decode`, given the engine's ``results``.
 
-    Return None if a value is large or a result is Forgotten.  The caller must then fall back to the
-    general code, using :func:`in_full`.
+    Return None if a value is large, or if a retried put's original result is no longer fully stored
+    (Forgotten).  The caller must then convert the arguments with :func:`in_full` and build the
+    replies with the general code.
     """
     replies = []
     for place, given in enumerate(arguments):

@@ -26,7 +26,7 @@ from uring.errors import UringError
 from uring.request_handlers import replies
 
 FIRST_PAGE_KEYS = 100
-"""The size of the first page, small enough for a node to read without using a thread."""
+"""The number of keys in a queue's first page, few enough for a node to read without a thread."""
 PAGE_KEYS = 1000
 UNUSED_SECONDS = 1.0
 """How long a queue stays cached after its last client has left."""
@@ -60,8 +60,9 @@ def follow(
     done.
     """
     if page is not None and [item.name for item in page.items] == [key]:
-        # The lock is uncontended, so watch only this client's key.  Watches on etcd are expensive,
-        # and a watch on a holder's key is started only if the lock is held for long.
+        # The lock is uncontended, so watch only this client's key instead of the whole queue.  This
+        # usually avoids an expensive watch on etcd, because a watch on a lock holder's key is
+        # started only if the lock is held for a long time.
         queue = FollowedQueue(engine, folder, key, page)
     elif folder in engine.followed_queues:
         queue = engine.followed_queues[folder]
@@ -76,10 +77,10 @@ class FollowedQueue(Sink):
     _engine: Engine
     _folder: bytes
     _watched: bytes
-    """The prefix to watch: the whole folder, or a single key if this copy is not shared."""
+    """The key prefix to watch: the whole queue, or one client's key if the lock was uncontended."""
     _page: RangeResult | None
     revision: int = field(default=0, init=False)
-    """The copy includes all changes up to this revision, and possibly some later ones."""
+    """The cached queue includes all changes up to this revision, and possibly some later ones."""
     tokens: dict[bytes, int] = field(factory=dict, init=False)
     """Each key's fencing token, which is its create revision."""
     _order: list[tuple[int, bytes]] = field(factory=list, init=False)
@@ -126,7 +127,11 @@ class FollowedQueue(Sink):
             self.ended(replies.INTERNAL, None)
 
     async def _read(self) -> None:
-        """Load the queue.  A stale read is enough: each client waits for its key to appear."""
+        """Load the queue's keys.
+
+        The first page may come from a stale read, because each client waits until the cached queue
+        has caught up with its own key.
+        """
         page = self._page
         self._page = None
         query = first_page(self._engine, self._folder)
@@ -143,7 +148,7 @@ class FollowedQueue(Sink):
         self.revision = revision
 
     def _put(self, item: KeyValue) -> None:
-        """Add a key to the copy, unless it is an unrelated key in the same folder."""
+        """Add a key to the cached queue, unless it is an unrelated key with the same prefix."""
         if is_in_queue(self._folder[:-1], item.name, item.lease):
             self.tokens[item.name] = token = item.create_revision
             insort(self._order, (token, item.name))
@@ -155,7 +160,7 @@ class FollowedQueue(Sink):
                 listener.changed(revision)
 
     def _front(self) -> Iterable[bytes]:
-        """Return the keys at the front of the queue; several if one transaction created them."""
+        """Return the oldest key in the queue, or several keys if one transaction created them."""
         end = self.ahead(self._order[0][0] + 1) if self._order else 0
         return [name for _, name in self._order[:end]]
 
@@ -171,19 +176,22 @@ class FollowedQueue(Sink):
 
     @property
     def full(self) -> bool:
-        """Never apply backpressure, because each client gets at most three short messages."""
+        """Always False.  No backpressure is needed, as a lock sends at most three short
+        messages.
+        """
         return False
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
         changed = self._apply(batch)
         if self._listeners:
             self._tell(dict.fromkeys(self._front(), self.revision) | changed)
-        # Without listeners, report no activity, so that the watch still calls progress() and closes
-        # this copy even while other keys in the folder keep changing.
+        # If there are no listeners, return False so that the watch counts as idle.  An idle watch
+        # calls progress(), which closes this cached queue.  Otherwise, changes to other keys could
+        # keep an unused queue open forever.
         return bool(self._listeners)
 
     def _apply(self, batch: Sequence[Notification]) -> dict[bytes, int]:
-        """Apply the events to the copy, and return the latest revision of each changed key."""
+        """Apply the events to the cached queue, and return each changed key's latest revision."""
         changed: dict[bytes, int] = {}
         for notification in batch:
             for event in notification.events:

@@ -62,7 +62,7 @@ class Contender:
     _is_closed: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
-        """Validate the arguments.  Raises BadRequest."""
+        """Validate the arguments, and raise BadRequest if they are invalid."""
         given = self._arguments
         if given.token and (given.ttl is not None or given.value):
             raise BadRequest("Lock with a token creates nothing; omit ttl and value")
@@ -120,7 +120,8 @@ class Contender:
         given = self._arguments
         key = self._key
         page = first_page(self._engine, self._folder)
-        # Check access to the whole queue first.  Failing later would leak the lease or the key.
+        # Check permission for the whole queue before creating anything.  A permission error later
+        # on would leave the lease or the key behind.
         self._engine.require(Permission("write", ((page.key, page.end),)))
         put = Put(key, value_bytes(given.value), given.lease)
         # On etcd, reading the queue in the same transaction saves a round trip.  On uring's own

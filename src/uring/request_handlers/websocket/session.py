@@ -39,10 +39,13 @@ Slot: TypeAlias = tuple[replies.BatchReply, int]
 """Where a batched command's reply goes: the batch's collector, and the position in the batch."""
 
 READS_MAX = 16
-"""The maximum reads per engine call.  All of their values are in memory at the same time."""
+"""The maximum number of reads per engine call, which holds all their values in memory."""
 WRITES_MAX = 64
-"""The maximum writes per engine call, limited because their results contain the previous values.  A
-transaction always gets a call of its own."""
+"""The maximum number of writes per engine call.
+
+The limit bounds memory use, because each write's result contains the key's previous value.  A
+transaction is always submitted on its own.
+"""
 
 _KV = websocket_messages.PROTOCOLS["KV"]
 _log = Logger(namespace="uring.websocket")
@@ -61,8 +64,8 @@ class Session:
     version: str
     send: Send
     set_busy: Callable[[bool], None]
-    """Called with True when too many commands are in flight, and with False once half have
-    finished."""
+    """A callback for flow control.  It is called with True when the number of commands in flight
+    reaches the limit, and with False when that number has fallen to half the limit."""
     send_all: SendAll | None = field(default=None, kw_only=True)
     """Sends several replies together."""
     send_now: SendAll | None = field(default=None, kw_only=True)
@@ -78,7 +81,8 @@ class Session:
     hang_up: Callable[[str], None] = field(default=lambda reason: None, kw_only=True)
     """Closes the connection with the given reason."""
     authenticate: Callable[[str], Guard] = field(default=_no_tokens, kw_only=True)
-    """Returns the Guard (an engine restricted to a token's permissions).  Raises UringError."""
+    """Returns a Guard, an engine restricted to the given token's permissions.  Raises a UringError
+    if the token is not accepted."""
     is_multiplexed: bool = field(default=False, kw_only=True)
     """Whether the client negotiated uring's WebSocket subprotocol.  If so, the KV protocol is
     preselected, and reads are subject to backpressure."""
@@ -91,8 +95,11 @@ class Session:
     _commands: Commands = field(default=websocket_messages.CONTROL, init=False)
     """The commands of the selected protocol."""
     _queued: list[tuple[Write | Read, Any, Any]] = field(factory=list, init=False)
-    """Consecutive commands of one type that will be submitted together, as (arguments, engine
-    request, slot).  The slot is None unless the command is part of a batch."""
+    """Consecutive commands of the same type that are waiting to be submitted together.
+
+    Each item is (arguments, engine request, slot).  The slot is the command's place in a batch
+    reply, or None if the command is not part of a batch.
+    """
     _reads: PacedReads = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _closed: bool = field(default=False, init=False)
@@ -263,7 +270,10 @@ class Session:
     # -- requests to the engine ------------------------------------------------------------------
 
     def _run_fast(self, texts: Sequence[bytes]) -> bool:
-        """Try the fast path for all plain puts or all plain gets; return whether it applied."""
+        """Run ``texts`` on the fast path if they are all plain puts or all plain gets.
+
+        Return False, without running anything, if they are not.
+        """
         found = fast_commands.decode(texts)
         if found is None:
             return False

@@ -29,7 +29,7 @@ PROGRESS_SECONDS_MAX = 3600.0
 
 
 def make_watch(arguments: WatchArguments) -> Watch:
-    """Validate a client's watch arguments and build the engine's Watch.  Raises BadRequest."""
+    """Build the engine's Watch from a client's arguments.  Raise BadRequest if they are invalid."""
     channel = arguments.channel
     start = arguments.start
     seconds = arguments.progress
@@ -55,7 +55,11 @@ def make_watch(arguments: WatchArguments) -> Watch:
 
 @define(eq=False)
 class SocketSink:
-    """Sends one subscription's messages.  A subscription without a rid gets only events."""
+    """Sends one subscription's messages to the client.
+
+    A subscription without a request ID (rid) gets only events, and no other messages such as
+    Progress.
+    """
 
     owner: Subscriptions
     forget: Callable[[], None]
@@ -80,7 +84,7 @@ class SocketSink:
             return bool(events)
         send = self.owner.send
         head = self.head
-        # Each event is encoded once and shared by all clients; only the head differs.
+        # Each event is encoded once for all clients.  Only ``head``, with the rid, is per client.
         tails = message_tails(self.about["channel"], self.about.get("prefix"), batch)
         for tail in tails:
             send(head + tail)
@@ -135,7 +139,7 @@ class Subscriptions:
     _is_closed: bool = field(default=False, init=False)
 
     def watch(self, arguments: websocket_messages.Watch) -> None:
-        """Start a watch.  Raises UringError."""
+        """Start a watch.  Raise a UringError if the request is invalid or the engine refuses it."""
         rid = arguments.rid
         watch = make_watch(arguments)
         self.check_room(rid)
@@ -154,7 +158,8 @@ class Subscriptions:
             )
 
     def add(self, rid: int, stream: Stream) -> None:
-        # The stream's first message overflowed a slow client's buffer and closed the connection.
+        # The connection may have closed while the stream was being created, if the stream's first
+        # message overflowed a slow client's send buffer.
         if self._is_closed:
             stream.close()
         else:
@@ -168,7 +173,8 @@ class Subscriptions:
     def subscribe(self, arguments: Subscribe) -> None:
         """Start a subscription, replacing any existing one for the same channel and prefix.
 
-        Raises UringError.
+        Raises a UringError if the request is invalid, there are too many subscriptions, or the
+        engine refuses the watch.
         """
         rid = arguments.rid
         channel = arguments.channel

@@ -1,12 +1,13 @@
 """Ensures that a connection's writes take effect in the order they were sent.
 
-The engine already preserves the order of commands from the same client.  Two cases need more:
+The engine already preserves the order of commands from the same client.  Two cases need extra
+handling:
 
-- A task makes several engine calls.  It starts only after all earlier writes have completed, and
-  later writes wait until it has finished.
-- The engine does not order lease renewals, and they must not wait for tasks, which can take
+- A task is a request that makes several engine calls.  It starts only after all earlier writes have
+  completed, and later writes wait until it has finished.
+- The engine does not order lease renewals.  Renewals also must not wait for tasks, which can take
   seconds.  A renewal is therefore ordered only against grants and revocations of the same lease:
-  whichever was sent later waits for the other to complete.
+  whichever command was sent later waits for the earlier command to complete.
 """
 
 from __future__ import annotations
@@ -116,15 +117,16 @@ class CommandOrder:
             answer([replies.INTERNAL] * len(commands))
 
     def _advance(self) -> None:
-        # Avoid recursion: a write can complete synchronously, and so can thousands after it.
+        # A write can complete synchronously and call this method again.  Return in that case and
+        # let the outer loop continue, or thousands of queued writes would overflow the stack.
         if self._is_advancing:
             return
         self._is_advancing = True
         try:
             while self._waiting and not self._in_task:
                 number, kind, begin = self._waiting[0]
-                # Wait only for earlier writes.  Later renewals bypass this queue, so waiting for
-                # them too could block forever.
+                # Wait only for writes that were sent earlier.  Lease renewals that were sent later
+                # bypass this queue, so a steady stream of them could otherwise block it forever.
                 if kind is not _Kind.COMMANDS and any(each < number for each in self._unanswered):
                     return
                 self._waiting.popleft()
