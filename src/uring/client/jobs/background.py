@@ -15,9 +15,10 @@ if TYPE_CHECKING:
 
 
 class BackgroundWorker(Service):
-    """Awaits ``serve()``, which ends after ``interrupt()``, and reports it as a schedule is.
+    """Runs ``serve()`` in the background until ``interrupt()`` makes it return.
 
-    Nobody waits for its errors, so it keeps trying while the cluster is unavailable.
+    As a Service, the worker is known to the client's ``close`` and ``health``, like a schedule.  No
+    caller is waiting to handle its errors, so it retries while the cluster is unavailable or full.
     """
 
     def __init__(
@@ -41,11 +42,15 @@ class BackgroundWorker(Service):
 
     @property
     def is_active(self) -> bool:
-        """Whether it is running in this process, rather than in the parent of a fork."""
+        """Whether this worker is running here.  False in a forked child that inherited it."""
         return self._is_running and not self._runtime.has_ended(self._loop)
 
     def begin(self, previous: BackgroundWorker | None = None) -> None:
-        """Start to serve once ``previous``, the object's earlier worker, has finished stopping."""
+        """Start serving in the background.
+
+        ``previous`` is the worker from an earlier ``start()`` call on the same object.  If that
+        worker is still stopping, this worker waits for it first.
+        """
         if previous is not None and not previous.is_active:
             previous = None
         if previous is not None and not previous.is_stopping:
@@ -53,7 +58,7 @@ class BackgroundWorker(Service):
         self._loop = self._runtime.current_loop()
         self._register(None)
         self._serving = self._runtime.start(self._keep_trying(previous), self._ended)
-        self._ended()  # in Twisted, it may have ended already
+        self._ended()  # with Twisted, the task can finish before start() returns
 
     def _wake(self) -> None:
         self._changed.notify()

@@ -42,9 +42,10 @@ def check_backoff(backoff: Backoff) -> Callable[[int], float | timedelta]:
     def exponential(failures: int) -> float:
         if not first and failures == 1:
             return 0.0
-        # Zero cannot be doubled, so the second delay is then one second.
+        # Doubling a first delay of zero would stay at zero, so the second delay is one second.
         doubled = (first or 0.5) * 2.0 ** min(failures - 1, 64)
-        # Jobs that have failed together also spread out once they have reached the longest delay.
+        # Leave room for jitter below the longest delay.  Otherwise, jobs that failed together would
+        # all retry at the same time once they reach that delay.
         lowest = min(doubled, longest * (1 - JITTER))
         return random.uniform(max(first, lowest), min(longest, lowest / (1 - JITTER)))
 

@@ -32,9 +32,8 @@ class Outcome(NamedTuple):
     revision: int
     """The revision of the write, or 0 if a comparison failed."""
     found: dict[str, Item]
-    """The keys that the write has read, by name.  If a comparison failed, these are the compared
-    keys instead.  Keys that do not exist are left out.
-    """
+    """The items that the write read, by key.  If a comparison failed, this holds the current items
+    of the compared keys instead.  Keys that do not exist are left out."""
 
     def holds(self, comparisons: Sequence[dict[str, Any]]) -> bool:
         """Return whether ``comparisons`` hold for the keys that a failed write has read back."""
@@ -55,7 +54,11 @@ def _stores(changes: Sequence[dict[str, Any]]) -> bool:
 
 
 class RepeatableCalls(KeyCalls):
-    """Sends no idempotency keys, for each of which the nodes would store all results."""
+    """Key calls that are sent without an idempotency key.
+
+    The nodes store the results of every request that has an idempotency key.  That is wasted on
+    transactions that are already safe to retry.
+    """
 
     async def _write(
         self, name: str, fields: dict[str, Any], repeatable: bool = False, encode: Encode = encode
@@ -106,7 +109,8 @@ class Writer:
         finally:
             self._waiting.pop(own, None)
         if isinstance(result, BaseException):
-            raise copy(result) from result.__cause__  # each has its own traceback
+            # Copied, so each caller gets its own traceback.
+            raise copy(result) from result.__cause__
         return result
 
     def close(self) -> None:
@@ -116,27 +120,29 @@ class Writer:
         self._end(self._waiting, Unavailable(_CLOSED))
 
     async def _send_all(self) -> None:
-        await self._runtime.sleep(0)  # others that are ready add their writes
+        await self._runtime.sleep(0)  # let other tasks add their writes to the first batch
         while self._waiting:
             self._expected = 0
             try:
                 await self._send(self._next_batch())
             except self._runtime.Cancelled:
                 raise
-            except Exception as error:  # the other writes would only wait for the same timeout
+            except Exception as error:  # fail all queued writes, which would hit the same timeout
                 self._end(self._waiting, error)
             await self._linger()
-        self._sending = None  # in asyncio, the task counts as done only later
+        self._sending = None  # reset here, because asyncio marks the task as done only later
 
     async def _linger(self) -> None:
-        """Wait a moment for the results of the jobs that were just claimed.
+        """Wait briefly, so that the results of jobs that were just claimed join the next batch.
 
-        Otherwise, short jobs form two groups that take turns, with twice as many transactions.
+        Without this wait, short jobs split into two groups that alternate, which doubles the number
+        of transactions.
         """
         await self._filled.until(lambda: len(self._waiting) >= self._expected, LINGER_SECONDS)
 
     def _next_batch(self) -> list[_Write]:
-        batch: dict[str, _Write] = {}  # a transaction cannot change a key twice
+        # One write per schedule, because a transaction cannot change a key twice.
+        batch: dict[str, _Write] = {}
         operations = 0
         characters = 0
         for each in self._waiting:
@@ -148,7 +154,10 @@ class Writer:
         return list(batch.values())
 
     async def _send(self, batch: list[_Write]) -> None:
-        """End the writes of ``batch``, but for those that have failed only because of others."""
+        """Send ``batch`` in one transaction, and pass the result to each write's caller.
+
+        A write that failed only because of another write in the batch stays queued for a retry.
+        """
         distinct = {tuple(it.values()): it for write in batch for it in write.comparisons}
         comparisons = list(distinct.values())
         changes = [each for write in batch for each in write.changes]
@@ -159,14 +168,14 @@ class Writer:
             if self._no_space is not None:
                 self._no_space.report(f"cannot start or record runs: {error}")
             self._end([each for each in batch if _stores(each.changes)] or batch, error)
-            return  # deletes still work
+            return  # delete-only writes stay queued, because a full cluster accepts them
         except UringError as error:
             if is_transient(error):
                 raise
             if len(batch) == 1:
                 self._end(batch, error)
                 return
-            for write in batch:  # the refusal may concern only one of them
+            for write in batch:  # send each write alone, because only one may have been rejected
                 await self._send([write])
             return
         if self._no_space is not None and _stores(changes):
@@ -183,7 +192,11 @@ class Writer:
         comparisons: Sequence[dict[str, Any]],
         changes: Sequence[dict[str, Any]],
     ) -> Outcome:
-        """Failures are rare, so the reads for them are not in a branch, which all nodes check."""
+        """Run the transaction.  If a comparison fails, read the compared keys in a second request.
+
+        The transaction's else branch could read those keys, but every node would have to validate
+        that branch each time, and comparisons rarely fail.
+        """
         done = await calls._txn(comparisons, changes, (), repeatable=True, encode=encode_trusted)
         with parsing(done, "the result of a transaction"):
             if done["succeeded"]:
@@ -198,5 +211,6 @@ class Writer:
         ended = list(writes)
         for each in ended:
             self._waiting.pop(each, None)
-        for each in ended:  # in Twisted, the waiter continues within this call
+        # Resolve in a second loop, because with Twisted the caller resumes inside resolve().
+        for each in ended:
             resolve(each.result, result)

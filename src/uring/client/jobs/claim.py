@@ -28,7 +28,7 @@ Records: TypeAlias = Mapping[str, Item | None]
 
 
 class BatchingSession(JobSession):
-    """A session whose claims share their transactions."""
+    """A job session that batches the writes of its claims into shared transactions."""
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
@@ -71,7 +71,7 @@ class Claim:
         done = await self.retry_txn([*conditions, is_free], [*changes, put], lease)
         if done is None or done.revision:
             return done
-        # An earlier request, whose answer was lost, may have stored the key.
+        # If the key holds our unique value, an earlier try succeeded but its response was lost.
         found = done.found.get(self.key)
         return done._replace(revision=found.revision) if found and found.value == value else done
 

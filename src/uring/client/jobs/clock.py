@@ -48,7 +48,7 @@ class JobClock:
         return is_wrong
 
     def now_ms(self) -> int:
-        now = job_time(self._context)  # first, in case the clock jumps during this call
+        now = job_time(self._context)  # read before the check, in case the clock jumps in between
         if self._origin is not None and self.is_wrong():
             now = self._origin + self._runtime.seconds()
         return int(now * 1000)

@@ -22,7 +22,7 @@ class CrashIsolation:
         self._runtime = runtime
         self._has_suspect = False
         self._isolated: tuple[object, Cancellable] | None = None
-        """The run that keeps other jobs from starting, and the timer that limits this."""
+        """The run in isolation, which keeps other jobs from starting, and its timeout call."""
         self._waiting: dict[Callable[[], None], None] = {}
         self._runs: dict[object, Mark | None] = {}
         self._marked: object = None
@@ -68,14 +68,22 @@ class CrashIsolation:
     # -- during an attempt -----------------------------------------------------------------------
 
     def enter_immediately(self, run: object) -> bool:
-        """Let a job that needs no mark start, unless another job's mark must be removed first."""
+        """Register ``run`` as running without waiting, and return whether that was possible.
+
+        Returns False if another job is marked as running alone, or such a mark is being updated.
+        The caller must then use :meth:`enter`, which removes the mark first.
+        """
         if self._is_marking or self._marked is not None:
             return False
         self._runs[run] = None
         return True
 
     async def enter(self, run: object, mark: Mark | None, isolation_seconds: float) -> None:
-        """Wait until a job may start.  Pass ``mark`` if one more crash would make the run fail."""
+        """Wait until ``run`` may start, and register it as running.
+
+        Pass the ``mark`` callback if one more crash would make the run fail for good.  A nonzero
+        ``isolation_seconds`` keeps other jobs from starting for up to that long.
+        """
         if isolation_seconds:
             self._end_isolation()
             self._isolated = run, self._runtime.call_later(isolation_seconds, self._end_isolation)
@@ -105,7 +113,7 @@ class CrashIsolation:
             self._runtime.call_soon(self._wake_waiting)
 
     def _alone(self) -> object:
-        """Return the run that should be marked, if any."""
+        """Return the only running job if it has a ``mark`` callback, and otherwise None."""
         if len(self._runs) != 1:
             return None
         ((run, mark),) = self._runs.items()

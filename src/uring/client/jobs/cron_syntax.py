@@ -27,7 +27,7 @@ def normalize(cron: str) -> str:
     return _NICKNAMES.get(expression.lower(), expression)
 
 
-@lru_cache(maxsize=256)  # one warning is enough for any number of timers
+@lru_cache(maxsize=256)  # warn once per expression, however many timers use it
 def warn_of_pitfalls(cron: str) -> None:
     fields = cron.split()
     log = StandardLog()

@@ -22,7 +22,7 @@ def describe_error(error: BaseException | None) -> str | None:
         return None
     try:
         text = f"{type(error).__name__}: {error}".removesuffix(": ")[:ERROR_LENGTH]
-    except Exception:  # in its __str__
+    except Exception:  # the exception's __str__ is broken
         text = type(error).__name__
     return _storable(text)
 
@@ -30,7 +30,7 @@ def describe_error(error: BaseException | None) -> str | None:
 def describe_traceback(error: BaseException) -> str:
     """Format the traceback without uring's leading frames, and shorten it if necessary.
 
-    The frames of libraries go first, because the job's own frames say what to fix.
+    Library frames are dropped first, because the job's own frames show what to fix.
     """
     frames = error.__traceback__
     while frames and frames.tb_next and _is_own(frames.tb_frame):
@@ -56,9 +56,10 @@ def _cut(parts: list[str], length: int) -> list[str]:
 
 
 def _library_frames(parts: list[str]) -> list[int]:
-    """Return the places of the frames that can be omitted.
+    """Return the indexes in ``parts`` of the uring and library frames, which can be omitted.
 
-    An application may be installed like a library, so a function that uring has called is kept.
+    A frame that uring called directly is kept even if it is in site-packages, because the
+    application itself may be installed there.
     """
     own = str(Path(uring.__file__).parent)
     paths = [found[1] if (found := _FRAME.match(each)) else "" for each in parts]
@@ -80,4 +81,4 @@ def _is_own(frame: FrameType) -> bool:
 
 
 def _storable(text: str) -> str:
-    return text.encode(errors="replace").decode()  # JSON has no lone surrogates
+    return text.encode(errors="replace").decode()  # replace lone surrogates, which JSON rejects

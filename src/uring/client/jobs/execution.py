@@ -51,10 +51,11 @@ class Progress(NamedTuple):
 
 
 class Execution:
-    """Calls the job, enforces its time limit, and passes its Result to ``on_result``.
+    """One attempt of a job: calls the function, enforces its time limit, and reports the Result.
 
-    The owner then records the result, and calls :meth:`finish`; for a timer, that is
-    ``timers/release.py``.  The job's own call is the only task of an ordinary attempt.
+    ``on_result`` receives the Result.  The owner of this object must record that result in the
+    cluster, and then call :meth:`finish`.  For timers, ``timers/release.py`` does so.  This class
+    uses callbacks, so an ordinary attempt needs only one task, which calls the job.
     """
 
     def __init__(
@@ -72,9 +73,9 @@ class Execution:
         self.is_skipped = False
         """Whether an integration has found that the run is a duplicate, or was cancelled."""
         self.in_thread: InThread | None = None
-        """Starts the thread of a blocking job; None for a new thread."""
+        """The function that runs a blocking job in a thread, or None to start a new thread."""
         self.spans: Spans | None = None
-        """None unless the client is instrumented."""
+        """The attempt's tracing spans, or None if the client is not instrumented."""
         self._job = job
         self._lease = lease
         self._runtime = run._runtime
@@ -97,7 +98,10 @@ class Execution:
     # -- 1. starting the job ---------------------------------------------------------------------
 
     def trace(self, timetable: Timetable, stored: Any = None) -> None:
-        """Give the attempt spans if the client is instrumented.  ``stored`` is a timer's trace."""
+        """Set up tracing spans for this attempt, if the client is instrumented.
+
+        ``stored`` is the trace context that was saved when the timer was set.
+        """
         run = self.run
         if tracers := run._context.tracers:
             failures = self._progress.failures
@@ -107,7 +111,11 @@ class Execution:
             self.spans = Spans(tracers, attempt, stored)
 
     def start(self, mark: Mark) -> None:
-        """``mark`` stores whether the job runs alone, which matters in its last attempt."""
+        """Start the job as soon as crash isolation allows it.
+
+        ``mark`` is a callback that stores whether the job is running alone.  It is used only in the
+        last attempt, where a crash gives the run up only if no other job could have caused it.
+        """
         job = self._job
         job.runs[self.run] = None
         self._lease.add_user()
@@ -129,15 +137,19 @@ class Execution:
             self._watch_deadline()
         self._is_calling = True
         self._cancel_call = self._runtime.drive(self._call(), self._on_return)
-        if self.run._loss is not None:  # in Twisted, the job may have lost its run already
+        if self.run._loss is not None:  # with Twisted, the run can be lost before drive() returns
             self.on_loss()
 
     async def _call(self) -> BaseException | None:
-        """Return the error of the job, so that asyncio does not end its loop for SystemExit."""
+        """Call the job, and return its exception, or None if it succeeded.
+
+        The exception is returned instead of raised, because a SystemExit that escapes from a task
+        would stop the asyncio event loop.
+        """
         run = self.run
         function = self._job.function
         try:
-            run._raise_loss()  # the process may have been stopped since its claim
+            run._raise_loss()  # the run may have been lost since it was claimed, as in a shutdown
             if self._runtime.has_blocking_work:
                 await self._runtime.call_work(partial(self._call_in_thread, function), run)
             else:
@@ -152,7 +164,11 @@ class Execution:
         call_blocking(self.run._prepare(function), self.run, self._log_failure, presented)
 
     def _log_failure(self, error: BaseException) -> None:
-        """Log a failure while the hooks are open, so that it belongs to their trace and scope."""
+        """Log the job's exception, unless it is a cancellation or a postponement.
+
+        This method is called inside the ``around_jobs`` hooks, so that the log record belongs to
+        the trace and scope that the hooks have opened.
+        """
         is_failure = not (isinstance(error, self._runtime.Cancelled) or is_postponement(error))
         if is_failure and self.run.is_held and self.phase != "preparing" and describe_error(error):
             self._is_failure_logged = True
@@ -160,7 +176,10 @@ class Execution:
                 self._runtime.log_error(f"{RUN} has failed", error, **self.run._log_fields)
 
     def _reporting(self, error: BaseException) -> AbstractContextManager[object]:
-        """Report a failure to the SDKs, and keep the block's log message from doing that again."""
+        """Report ``error`` to the tracing SDKs, and return a context manager for logging it.
+
+        Inside that context, a log message does not create a duplicate error event in the SDKs.
+        """
         if self.spans is None:
             return nullcontext()
         self.spans.report(error)
@@ -173,11 +192,11 @@ class Execution:
         return self._deadline == math.inf or self._runtime.seconds() < self._deadline
 
     def restart_clock(self) -> None:
-        """Give the job its whole time limit from now on.  This works in any thread."""
+        """Restart the job's time limit from now.  This method is thread-safe."""
         self._deadline = self._runtime.seconds() + (self._job.options.time_limit or math.inf)
 
     def check(self) -> None:
-        """Notice a loss that only the clock shows."""
+        """Mark the run as lost if its time limit has passed or its lease has expired."""
         if self.run._loss is None and not self.has_time_left:
             self._is_overdue = True
             self.run._lose("it exceeded its time limit")
@@ -186,19 +205,23 @@ class Execution:
     def _watch_deadline(self) -> None:
         self._timer = None
         self.check()
-        if self.run._loss is None:  # the deadline is still ahead, or has been moved
+        if self.run._loss is None:  # the deadline has not passed yet, or was extended
             self._set_timer(self._deadline, self._watch_deadline)
-            if self._job.options.kills:  # the witness can also end a blocked event loop
+            # Set a kill time for the witness, which can kill this process even while the event loop
+            # is blocked.
+            if self._job.options.kills:
                 self._set_kill_time(self._deadline + GRACE_SECONDS + RECORD_SECONDS)
 
     def on_loss(self) -> None:
-        """Cancel the job, and give it some time to stop."""
+        """Cancel the job after its run is lost, and treat it as stuck unless it stops in time."""
         cancel = self._cancel_call
         if not self._is_calling or cancel is None:
             return
         self._cancel_call = None
         stuck_at = self._deadline + GRACE_SECONDS
-        if self._job.options.kills and not self._is_overdue:  # before the lease can end
+        # The run was lost for a reason other than its time limit.  A stuck job must be killed
+        # before the lease can expire and another process starts the run.
+        if self._job.options.kills and not self._is_overdue:
             stuck_at = self._runtime.seconds() + self._lease.ttl * MARGIN / 2
         self._set_timer(stuck_at, self._on_stuck)
         cancel()
@@ -221,7 +244,11 @@ class Execution:
     # -- 3. its end ------------------------------------------------------------------------------
 
     def _on_return(self, raised: BaseException | None, error: BaseException | None) -> None:
-        """``error`` is set if the task was cancelled before it began."""
+        """Handle the end of the job's task.
+
+        ``raised`` is the job's exception.  ``error`` is set instead if the task was cancelled
+        before it started.
+        """
         self._is_calling = False
         if self._is_stuck:
             self._job.stuck -= 1
@@ -239,7 +266,10 @@ class Execution:
         self._conclude(error, exits=self._exit is not None)
 
     def _on_stuck(self) -> None:
-        """The job ignores its cancellation.  It keeps counting as running until it returns."""
+        """End the attempt of a job that ignores its cancellation.
+
+        The job still counts as running until its function returns.
+        """
         job = self._job
         self._is_stuck = True
         job.stuck += 1
@@ -247,7 +277,8 @@ class Execution:
         self._end()
         if job.options.kills:
             text = f"{RUN} is stuck, so this process is killed"
-            # An overdue attempt is reported with its result.
+            # Keep the tracing SDKs from reporting this message if the time limit was exceeded,
+            # because the timeout is reported with the attempt's result.
             with self.spans.quiet() if self.spans and self._is_overdue else nullcontext():
                 self._runtime.log.error(text, **self.run._log_fields)
             if not self._is_overdue:
@@ -269,7 +300,7 @@ class Execution:
         seconds = self._runtime.seconds() - self.began
         try:
             result = self._result(error, exits, seconds)
-        except Exception as problem:  # such as a subclass of Snooze that lacks its delay
+        except Exception as problem:  # for example, a Snooze subclass that does not set its delay
             result = self._failure(problem, exits, seconds)
         if result is not None:
             self._deliver(result)
@@ -280,7 +311,11 @@ class Execution:
         self._on_result(result)
 
     def _result(self, error: BaseException | None, exits: bool, seconds: float) -> Result | None:
-        """Return None if the result follows once a rate limit has named a time."""
+        """Decide the attempt's Result, and log any failure.
+
+        Returns None if a rate limit refused the job.  In that case, :meth:`_on_queued` delivers the
+        Result later, once the retry time is known.
+        """
         run = self.run
         log = self._runtime.log
         if run._loss is not None and not self._is_overdue:
@@ -379,5 +414,5 @@ def _ms(seconds: float) -> int:
 
 
 def kill_process() -> None:
-    os.kill(os.getpid(), getattr(signal, "SIGKILL", signal.SIGTERM))  # Windows has only SIGTERM
-    os._exit(128 + 9)  # the first process of a container ignores its own signals
+    os.kill(os.getpid(), getattr(signal, "SIGKILL", signal.SIGTERM))  # Windows has no SIGKILL
+    os._exit(128 + 9)  # PID 1 in a container is not killed by its own signal

@@ -14,7 +14,7 @@ from uring.client.jobs.log_filter import current_job
 from uring.client.jobs.run import RUN, Run
 
 OnError: TypeAlias = Callable[[BaseException], None]
-"""Gets the job's exception before the hooks do."""
+"""A callback that receives the job's exception before the hooks see it."""
 
 
 def call_blocking(
@@ -63,7 +63,7 @@ async def _await_job(function: Callable[[Run], Any], run: Run) -> None:
 
 
 def _check_result(function: object, result: object) -> None:
-    """Raise TypeError if the job has returned its work instead of doing it."""
+    """Raise TypeError if the job returned a coroutine or generator, whose body has not run."""
     if result is None:
         return
     if inspect.iscoroutine(result):
@@ -82,7 +82,7 @@ class _Outcome:
 
     @contextmanager
     def recorded(self) -> Iterator[None]:
-        """Encloses the job."""
+        """Wrap the call to the job, and record that it was called and what it raised."""
         self._was_called = True
         try:
             yield
@@ -94,7 +94,11 @@ class _Outcome:
 
     @contextmanager
     def enforced(self) -> Iterator[None]:
-        """Encloses the hooks."""
+        """Wrap the hooks, so that they cannot change the job's outcome.
+
+        The job's exception is re-raised even if a hook suppressed it.  An exception that a hook
+        raises after the job has run is only logged.
+        """
         try:
             yield
         except Exception as error:

@@ -1,4 +1,4 @@
-"""The user's job function, with what all of its attempts in one worker share."""
+"""The user's job function, and the state that all its attempts in one worker share."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 STUCK_MAX = 8
-"""How many stuck calls of a job may be left running before they hold up new runs."""
+"""How many stuck calls (which ignore cancellation) a job may have before they block new runs."""
 
 
 class Job:
     """The job of one schedule or timer set in this process.
 
     If the function raises SystemExit or KeyboardInterrupt, the outcome is recorded and the
-    exception is passed to ``on_exit``.  ``on_free`` is called when a stuck call finally returns,
-    and when a pause ends.
+    exception is passed to ``on_exit``.  ``on_free`` is called when the worker may be able to start
+    more runs: after a stuck call finally returns, or after a backoff pause ends.
     """
 
     def __init__(

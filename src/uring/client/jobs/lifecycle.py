@@ -55,7 +55,7 @@ class Service:
 
     @property
     def _title(self) -> str:
-        """The name of the schedule or the set of timers in messages."""
+        """A description of the schedule or timer set, for use in log and error messages."""
         raise NotImplementedError
 
     @property
@@ -67,15 +67,18 @@ class Service:
         return self._job is not None and self._job.stuck >= STUCK_MAX
 
     async def _is_stored(self, calls: KeyCalls) -> bool:
-        """Return whether the cluster knows what is due from now on; see ``time_travel``."""
+        """Return whether the cluster has stored this service's next due time.
+
+        A test waits for that before it moves the clock; see ``time_travel.py``.
+        """
         return True
 
     async def _is_idle(self, calls: KeyCalls) -> bool:
-        """Return whether nothing is running or due, in any process."""
+        """Return whether none of this service's jobs is running or due, in any process."""
         raise NotImplementedError
 
     def _wake(self) -> None:
-        """Look at what there is to do."""
+        """Make the worker check again for due jobs and for a stop request."""
         raise NotImplementedError
 
     def _start(
@@ -85,7 +88,7 @@ class Service:
         serve: Callable[[Job], Awaitable[None]],
         waiter: Waiter | None,
     ) -> None:
-        """Begin to ``serve``; without a ``waiter``, in the background."""
+        """Start ``serve`` in a new task.  ``waiter`` is None if it runs in the background."""
         job = Job(self._context, self._title, function, options, self._exit, self._wake)
         if self._serving is not None:
             if self._is_running and not self._is_stopping:
@@ -103,10 +106,10 @@ class Service:
             self._ended()
 
         self._serving = self._runtime.start(serve(job), ended)
-        self._ended()  # in Twisted, it may have ended already
+        self._ended()  # with Twisted, the task can finish before start() returns
 
     def _register(self, waiter: Waiter | None) -> None:
-        """Become known to the client's ``close``, ``health`` and ``run_schedules``."""
+        """Register this worker for the client's ``close``, ``health`` and ``run_schedules``."""
         state = self._context.state
         state.workers[self] = None
         state.failures.pop(self._title, None)
@@ -137,10 +140,14 @@ class Service:
             )
 
     def _exit(self, error: BaseException) -> None:
-        """End the program for a job, if that is possible.  Otherwise, the work goes on."""
+        """Pass a job's SystemExit or KeyboardInterrupt on, so that the program exits.
+
+        A background worker has no caller to raise the exception in, so it raises it in a new task.
+        If the event loop survives that, the worker keeps running.
+        """
 
         async def end_loop() -> None:
-            raise error  # which only asyncio passes on
+            raise error  # stops an asyncio event loop, but not the other runtimes
 
         if self._waiter is not None:
             self._waiter.exit(error)
@@ -196,7 +203,7 @@ class Waiter:
                 each = next(iter(self._services))
                 await each._until_stopped()
                 self._services.pop(each, None)
-                each._ended()  # in Twisted, this task is told first
+                each._ended()  # with Twisted, this task resumes before the service's own callback
         except self._runtime.Cancelled:
             self.stop()
             await self._runtime.start(self._hurry(list(self._services))).finish()
@@ -205,7 +212,11 @@ class Waiter:
             raise self._error
 
     async def _hurry(self, services: Iterable[Service]) -> None:
-        """Wait for the jobs, but only a little for the nodes."""
+        """Interrupt the running jobs, and wait for them to end.
+
+        Then wait at most ``HURRY_SECONDS`` for the workers to hand their runs over, because the
+        cluster may be unreachable.
+        """
         jobs = [each._job for each in services if each._job is not None]
         for job in jobs:
             job.interrupt()

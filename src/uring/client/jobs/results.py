@@ -1,4 +1,4 @@
-"""The result of an attempt, and what the exceptions of a job mean for it."""
+"""The result of a job's attempt, and helpers that classify the exceptions that jobs raise."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Result(NamedTuple):
 
     @property
     def is_snoozed(self) -> bool:
-        """Whether the same attempt starts again later.  That includes a blocked one."""
+        """Whether the same attempt restarts later, because it was snoozed or blocked."""
         return self.error is None and self.retry_in is not None
 
     @property
@@ -40,16 +40,18 @@ class Result(NamedTuple):
 
 
 class RolledBack(Snooze):
-    """The job's transaction was lost through no fault of the job, as in a deadlock.
+    """Raised when the job's database transaction fails through no fault of the job.
 
-    The attempt counts as interrupted.  This is a Snooze, so that hooks do not report a failure.
+    A deadlock is an example.  The attempt counts as interrupted.  This class inherits from Snooze
+    so that hooks do not report the exception as a failure.
     """
 
 
 def postponement(error: BaseException | None) -> Snooze | RateLimited | None:
-    """Return the request to run the job later, or None if ``error`` has any other meaning.
+    """Return the Snooze or RateLimited exception in ``error``, which asks for a later run.
 
-    If several subtasks of the job make such a request, the longest delay applies.
+    If ``error`` groups several such exceptions, return the one with the longest delay.  Returns
+    None if ``error`` is None or contains any other exception.
     """
     requests = [each for each in _causes(error) if isinstance(each, Snooze | RateLimited)]
     return max(requests, key=_delay) if is_postponement(error) else None
@@ -68,7 +70,7 @@ def _delay(request: Snooze | RateLimited) -> float:
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:
-    """Unwrap the errors of ``asyncio.TaskGroup`` and of Twisted's ``gatherResults``."""
+    """Yield the exceptions in an ExceptionGroup or Twisted FirstError, or else ``error`` itself."""
     if isinstance(error, BaseExceptionGroup):
         for each in error.exceptions:
             yield from _causes(each)

@@ -24,13 +24,13 @@ RUN = "{run} (ID {uring_run_id}, attempt {uring_attempt})"
 
 
 Phase: TypeAlias = Literal["preparing", "running", "committing"]
-"""An integration prepares before it calls the user's function, and commits afterwards.  A fault in
-these phases, such as a database outage, does not count against the job.
-"""
+"""The phase of an attempt.  A database integration is "preparing" before it calls the user's
+function, and "committing" afterwards.  A fault in those two phases, such as a database outage, does
+not count as a failure of the job."""
 
 
 class Executing(Protocol):
-    """The part of :class:`~uring.client.jobs.execution.Execution` that its run uses."""
+    """The part of :class:`~uring.client.jobs.execution.Execution` that a Run uses."""
 
     phase: Phase
     began: float
@@ -55,7 +55,7 @@ class Run(FencedKey):
 
     _context: Context
     _lease: HeldLease | None
-    """None in a local run, of which the cluster knows nothing."""
+    """The worker's lease, or None for a ``local_run()``, which does not use the cluster."""
     _key: str
     name: str
     """The name of the schedule or timer set."""
@@ -76,7 +76,7 @@ class Run(FencedKey):
     concurrency_key: str | None = None
     """The ``concurrency_key`` with which the timer was set, or None."""
     _execution: Executing | None = field(default=None, init=False)
-    """None in a local run."""
+    """The Execution that calls the job, or None for a ``local_run()``."""
 
     def __attrs_post_init__(self) -> None:
         self._runtime: Runtime = self._context.runtime
@@ -126,11 +126,14 @@ class Run(FencedKey):
         if self._lease is None:
             return await self._context.calls.txn(compare, then)
         if self._execution is not None and not self._execution.has_time_left:
-            self._raise_loss()  # its key may still exist for a moment
+            self._raise_loss()  # check locally, because the run's key outlives the time limit
         return await super().txn(compare, then)
 
     def _prepare(self, function: Callable[[Any], Any]) -> Callable[[Any], Any]:
-        """Return what to call for the job ``function``.  This runs in the job's thread or task."""
+        """Return the callable to run as the job.  Subclasses can replace ``function``.
+
+        This method is called in the job's own thread or task.
+        """
         return function
 
     def _start_thread(self, work: Callable[[], None]) -> None:

@@ -43,7 +43,7 @@ class JobSession(Session):
         self._unregistered.resolve()
 
     async def tried(self, work: Awaitable[object]) -> bool:
-        """Return whether ``work`` has succeeded; pause after a transient error."""
+        """Await ``work``, and return True.  After a transient error, sleep and return False."""
         try:
             await work
         except UringError as error:

@@ -1,4 +1,4 @@
-"""Notices and reports the runs of a job that neither finish nor fail."""
+"""Detects and reports runs that make no progress: they neither finish nor fail."""
 
 from __future__ import annotations
 
@@ -14,16 +14,20 @@ if TYPE_CHECKING:
 
 FIRST_PAUSE_SECONDS = 0.25
 PAUSE_SECONDS_MAX = 5.0
-"""The exponential backoff of a worker whose job cannot be called."""
+"""The maximum pause in a worker's exponential backoff while its job cannot be called."""
 SLOW_SECONDS = 10.0
-"""How long the preparation of an attempt may take before it is reported."""
+"""How long an attempt may wait for its database before that is reported as a problem."""
 RESTARTS_MAX = 5
-"""How often a run may start again from the top before it is reported."""
+"""How many times a run may restart from the beginning before that is reported as a problem."""
 LOGGED_SNOOZES = (100, 1000, 10_000, 100_000)
 
 
 class Stalls:
-    """``on_resume`` is called when the worker may start attempts again after a pause."""
+    """Reports a job that cannot be called or keeps restarting as a health problem.
+
+    While the job cannot be called, for example because its database is down, the worker pauses with
+    exponential backoff.  ``on_resume`` is called when each pause ends.
+    """
 
     def __init__(
         self, context: Context, title: str, runs: Collection[Run], on_resume: Callable[[], None]
@@ -31,7 +35,7 @@ class Stalls:
         self._runtime = context.runtime
         self._on_resume = on_resume
         subject = f"the job of {title}"
-        # One stale connection in a pool is no problem.
+        # The grace period keeps a single stale database connection from being reported.
         self._blocked = LapsingProblem(context, subject, grace=3 * FIRST_PAUSE_SECONDS)
         self._looping = LapsingProblem(context, subject)
         self._pause: Cancellable | None = None
@@ -56,7 +60,7 @@ class Stalls:
     # -- jobs that cannot be called --------------------------------------------------------------
 
     def block(self, run: Run, reason: str) -> None:
-        """Pause the worker, because the next attempt would only meet the same fault."""
+        """Pause the worker because its job could not be called.  Other runs would fail too."""
         if not self._pause_seconds:
             self._runtime.log.warn(
                 f"{RUN} is postponed: {{reason}}", reason=reason, **run._log_fields
@@ -76,7 +80,7 @@ class Stalls:
         self._on_resume()
 
     def watch(self) -> None:
-        """Report runs whose preparation hangs, as on a connection that has gone silent."""
+        """Schedule a check for runs that hang while preparing, as on a dead database connection."""
         if self._watchdog is None:
             self._watchdog = self._runtime.call_later(SLOW_SECONDS, self._check)
 
@@ -96,13 +100,19 @@ class Stalls:
     # -- jobs that keep starting again -----------------------------------------------------------
 
     def note_snooze(self, run: Run, snoozes: int) -> None:
-        """A job may poll by snoozing, so this is worth a warning, but is no problem."""
+        """Log a warning when a run has been snoozed very often.
+
+        The snoozes are not reported as a health problem, because a job may poll by snoozing.
+        """
         if snoozes in LOGGED_SNOOZES:
             self._runtime.log.warn(
                 f"{RUN} has been snoozed {{count}} times", count=snoozes, **run._log_fields
             )
 
     def note_restart(self, run: Run, restarts: int, seconds: float, reason: str) -> None:
-        """Report a run that keeps losing its work, and starts again after ``seconds``."""
+        """Report a health problem if ``run`` has restarted too often.
+
+        ``seconds`` is the delay until the next restart.
+        """
         if restarts >= RESTARTS_MAX:
             self._looping.report(f"keeps starting again in {run.title}: {reason}", seconds)

@@ -16,13 +16,16 @@ if TYPE_CHECKING:
 
 
 class TestNode(NamedTuple):
-    """The ``host:port`` of a test's node for uring's clients, and for etcd's."""
+    """The two ``host:port`` addresses of a test's node: for uring's API and for the etcd API."""
 
     endpoint: str
     etcd: str
 
     def serves(self, context: Context) -> bool:
-        """Return whether a client uses this node.  Other clusters must keep their real time."""
+        """Return whether the client with this ``context`` is connected to this node.
+
+        Only such clients follow the test's clock.  Clients of other clusters keep the real time.
+        """
         given = context.configuration
         own = self.endpoint if given.etcd is None else self.etcd
         addresses = given.endpoints if given.etcd is None else re.split("[/@,?]", given.etcd)
@@ -46,7 +49,7 @@ class Outbox(Protocol):
 
 
 outboxes: WeakSet[Outbox] = WeakSet()
-"""The background relays to which a test's commits have left changes."""
+"""The background outbox relays whose rows a test's ``advance()`` must wait for."""
 workers: WeakKeyDictionary[Worker, InLoop] = WeakKeyDictionary()
 """Maps each running worker to a thread-safe function that schedules a call in its event loop."""
 inline_workers: list[Callable[[], AbstractContextManager[Callable[[float], object]]]] = []
@@ -55,7 +58,7 @@ Each entry is a factory for a context manager, which yields a function.  Calling
 one job, waiting up to the given number of seconds for a job to become due.
 """
 offsets: dict[TestNode, float] = {}
-"""How many seconds tests have moved the job clock of each node's clients."""
+"""For each test node, the number of seconds by which its clients' job clock has been moved."""
 
 
 def job_time(context: Context) -> float:

@@ -1,6 +1,6 @@
-"""Connects jobs to the SDKs that ``instrument`` has installed, without importing any of them.
+"""Connects jobs to the tracing SDKs that ``instrument`` has set up, without importing them.
 
-An error in an SDK is logged, and never fails a job or a change of a timer.
+An error in an SDK is only logged.  It never makes a job fail, or prevents a timer from being set.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.utils.runtime.standard_log import StandardLog
 
 HEADERS_CHARACTERS_MAX = 1024
-"""The most that one SDK can store with a timer."""
+"""The maximum total length of the trace headers that one SDK can store with a timer."""
 
 Headers: TypeAlias = dict[str, str]
 Trace: TypeAlias = dict[str, Headers]
-"""The stored trace context of a timer, by the name of the SDK."""
+"""The trace context stored with a timer.  It maps each SDK's name to that SDK's headers."""
 SpanOutcome: TypeAlias = Outcome | Literal["snoozed"]
 
 _log = StandardLog()
@@ -55,7 +55,7 @@ class Attempt(NamedTuple):
 
 
 class Span(Protocol):
-    """An attempt in one SDK.  Each method can be called in a different thread."""
+    """One tracing SDK's span for an attempt.  Its methods may be called from different threads."""
 
     def activated(self) -> AbstractContextManager[object]:
         """Make this the current span."""
@@ -67,11 +67,11 @@ class Span(Protocol):
     def end(self, outcome: SpanOutcome) -> None: ...
 
     def flush(self) -> None:
-        """Send what is buffered, because the process is about to be killed."""
+        """Send the SDK's buffered data, because the process is about to be killed."""
 
 
 class Tracer(Protocol):
-    """The adapter for one SDK."""
+    """The adapter for one tracing SDK."""
 
     def current_headers(self) -> Mapping[str, str]:
         """Return the caller's trace context, with the most important header first."""
@@ -79,17 +79,21 @@ class Tracer(Protocol):
     def start_span(self, attempt: Attempt, headers: Headers) -> Span: ...
 
     def report_item(self, assignments: str, item: str, error: BaseException) -> None:
-        """Report the failure of an item's work, which runs too long to have a span."""
+        """Report an error in the work on an assigned item.  Such long-running work has no span."""
 
     def without_root_spans(self) -> AbstractContextManager[object]:
-        """Discard the block's spans, unless they have a parent that is still open."""
+        """Return a context manager that discards new spans, unless they have an open parent."""
 
 
 Tracers: TypeAlias = dict[str, Tracer]
 
 
 def current_trace(tracers: Tracers) -> Trace | None:
-    """Call this before the first ``await``: only then is a blocking call in its caller's thread."""
+    """Return the caller's trace context from each SDK, or None if there is none.
+
+    Call this function before the first ``await``.  After that, a call from the blocking client no
+    longer runs in the caller's thread, which holds the trace context.
+    """
     if not tracers:
         return None
     trace = {}
@@ -101,7 +105,7 @@ def current_trace(tracers: Tracers) -> Trace | None:
 
 
 def _storable(headers: object) -> Headers:
-    """Leave out the headers that are not ASCII text, or do not fit."""
+    """Return the headers that are ASCII text and fit within ``HEADERS_CHARACTERS_MAX``."""
     kept = {}
     room = HEADERS_CHARACTERS_MAX
     for name, value in headers.items() if isinstance(headers, Mapping) else ():
@@ -118,17 +122,17 @@ def report_item(tracers: Tracers, assignments: str, item: str, error: BaseExcept
 
 
 def without_root_spans(tracers: Tracers) -> AbstractContextManager[object]:
-    """Enclose uring's own queries, each of which would otherwise begin a trace."""
+    """Return a context manager that keeps uring's own database queries from starting traces."""
     if not tracers:
         return nullcontext()
     return _entered([each.without_root_spans for each in list(tracers.values())])
 
 
 class Spans:
-    """The spans of one attempt, one for each SDK.
+    """The spans of one attempt, one for each tracing SDK.
 
-    They end with the attempt's result instead of its hook, because only the result tells whether
-    the job has exceeded its time limit, and a stuck job never leaves its hooks.
+    The spans end when the attempt's result is known, not when the job's hooks exit.  Only the
+    result shows whether the job exceeded its time limit, and a stuck job never exits its hooks.
     """
 
     def __init__(self, tracers: Tracers, attempt: Attempt, trace: Any) -> None:
@@ -143,11 +147,14 @@ class Spans:
         return _entered([each.activated for each in self._started()])
 
     def quiet(self) -> AbstractContextManager[object]:
-        """Enclose a log message about a failure that :meth:`report` covers."""
+        """Return a context manager in which log records do not become error events.
+
+        Use it to log a failure that :meth:`report` also sends, to avoid a duplicate event.
+        """
         return _entered([each.quiet for each in self._started()])
 
     def report(self, error: BaseException) -> None:
-        """Report the attempt's failure, unless that has been done."""
+        """Report the attempt's failure to each SDK.  Only the first call has an effect."""
         with self._lock:
             was_reported = self._is_reported
             self._is_reported = True
@@ -155,7 +162,7 @@ class Spans:
             self._for_each(lambda span: span.report(error))
 
     def end(self, outcome: SpanOutcome) -> None:
-        if self._spans is not None:  # otherwise, the job was never called
+        if self._spans is not None:  # no spans were started if the job was never called
             self._for_each(lambda span: span.end(outcome))
 
     def flush(self) -> None:
@@ -167,7 +174,7 @@ class Spans:
                 call(span)
 
     def _started(self) -> list[Span]:
-        """Start the spans at their first use, which is normally in the job's own thread."""
+        """Return the spans, starting them on first use, which is normally in the job's thread."""
         with self._lock:
             if self._spans is None:
                 self._spans = []
@@ -180,7 +187,7 @@ class Spans:
 
 @contextmanager
 def _entered(managers: list[Callable[[], AbstractContextManager[object]]]) -> Iterator[None]:
-    """Enter the SDKs' context managers, which do not get to see the block's exception."""
+    """Enter each SDK's context manager.  An exception in the block is not passed to them."""
     with ExitStack() as stack:
         for make in managers:
             with _tolerating_errors():
