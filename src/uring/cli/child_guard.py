@@ -1,9 +1,11 @@
 """Terminates the command run by ``uring lock`` and its descendants, even if ``uring`` is killed.
 
-If ``uring`` dies, its lease expires, and a surviving command would run concurrently with the next
-lock holder's.  To prevent this, a separate guard process reads the command's PIDs from a pipe, and
-terminates them when the pipe closes because its parent has died.  Linux's parent-death signal is
-not enough, because it reaches only the direct child.
+If ``uring`` dies, its lease expires and another process acquires the lock.  The command must not
+keep running after that.  A separate guard process therefore reads the command's PIDs from a pipe.
+When ``uring`` dies, the pipe closes, and the guard terminates those processes.
+
+Linux's parent-death signal (PR_SET_PDEATHSIG) could do this only for the command itself, not for
+its descendants.
 """
 
 from __future__ import annotations
@@ -26,8 +28,9 @@ POLL_SECONDS = 0.01
 class ProcessTree:
     """A set of processes and their descendants.  Descendants can only be found on Linux.
 
-    A process group cannot be used instead.  Only a terminal's foreground group can read input and
-    receive Ctrl-C, so the command has to stay in its parent's group.
+    It would be simpler to start the command in a new process group and signal that group.  However,
+    only the terminal's foreground group can read input and receive Ctrl-C, so the command has to
+    stay in its parent's group.
     """
 
     def __init__(self, on_descendant: Callable[[int], None] = lambda pid: None) -> None:
@@ -56,7 +59,7 @@ class ProcessTree:
     def _send(self, number: int) -> None:
         found = list(filter(self._is_running, self._pidfds))
         for pid in found:
-            # Suspend it, so that it cannot fork while its children are being listed.
+            # Suspend the process, so that it cannot fork while its children are being listed.
             self._signal(pid, signal.SIGSTOP)
             for child in _children(pid):
                 if not self._is_running(child):
@@ -114,17 +117,20 @@ def _children(pid: int) -> list[int]:
 
 @contextmanager
 def guarded(grace: float) -> Iterator[Callable[[int], None]]:
-    """Start a guard process, and yield a function that registers a PID with it.
+    """Start a guard process, and yield a function that registers a PID with the guard.
 
-    The function also works in a forked child.  If this process dies inside the ``with`` block, the
-    registered processes and their descendants get SIGTERM, then SIGKILL after ``grace`` seconds.
-    Raises OSError.
+    If this process dies inside the ``with`` block, the guard sends SIGTERM to the registered
+    processes and their descendants, then SIGKILL after ``grace`` seconds.  The yielded function can
+    also be called in a forked child.
+
+    Raises OSError if the guard cannot be started.
     """
     guard = subprocess.Popen(
         [sys.executable, "-P", "-m", __name__, str(grace)],
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
-        # Keep terminal signals and signals to the process group from killing the guard.
+        # Use a new session, so that signals sent to our process group, such as Ctrl-C, do not kill
+        # the guard.
         start_new_session=True,
     )
     assert guard.stdin is not None
@@ -134,15 +140,16 @@ def guarded(grace: float) -> Iterator[Callable[[int], None]]:
         with suppress(OSError):  # the guard has been killed
             os.write(pipe, b"%d\n" % pid)
 
-    # On an exception, leaving this block closes the pipe and waits while the guard terminates the
-    # processes.
+    # If the caller raises an exception, the guard is not killed.  Leaving the block then closes the
+    # guard's pipe, and waits until the guard has terminated the registered processes.
     with guard:
         yield add
         guard.kill()
 
 
 def main(grace: float) -> None:
-    # Ignore these signals, because a service manager sends them to all of a service's processes.
+    # A service manager sends these signals to all of a service's processes.  Ignore them, because
+    # the guard must outlive its parent.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     processes = ProcessTree()

@@ -20,8 +20,11 @@ if TYPE_CHECKING:
 GRACE_SECONDS = 10.0
 """How long a command has between SIGTERM and SIGKILL after its lock is lost."""
 ORPHAN_SHARE = 0.25
-"""If this process is killed, the command's grace period is capped at this fraction of the TTL.  The
-lease is renewed every third of the TTL, so the command is gone before the lock expires."""
+"""The command's maximum grace period if this process is killed, as a fraction of the lock's TTL.
+
+The lease is renewed after every third of the TTL, so about two thirds remain when this process
+dies.  The command is therefore killed before the lock expires.
+"""
 _EXITED = -1
 _LOST = -2
 _SIGNAL_SECONDS = 0.5
@@ -35,10 +38,11 @@ def run_command(
     events: SimpleQueue[int],
     output: tuple[int, int] | tuple[None, None] = (None, None),
 ) -> int:
-    """Run ``command`` while ``lock`` is held, and return its exit code in the shell's convention.
+    """Run ``command`` while ``lock`` is held, and return its exit code.
 
-    The command is terminated if the lock is lost, or if a signal number is put into ``events``.
-    ``output`` holds the file descriptors for its stdout and stderr; None means inherit.
+    As in a shell, the code is 128 plus the signal's number if a signal killed the command.  The
+    command is terminated if the lock is lost, or if a signal number is put into ``events``.
+    ``output`` holds the file descriptors for the command's stdout and stderr; None means inherit.
     """
     variables = {**variables, "URING_LOCK_TOKEN": str(lock.token), "URING_LOCK_KEY": lock.key}
     with guarded(min(GRACE_SECONDS, ttl * ORPHAN_SHARE)) as guard:
@@ -78,8 +82,9 @@ def run_command(
 def _next_event(events: SimpleQueue[int]) -> int:
     """Wait for the next event, waking up periodically so that signal handlers can run.
 
-    Python runs signal handlers only in the main thread.  A signal does not interrupt the wait if it
-    arrives just before the wait begins, or is delivered to another thread.
+    Python runs signal handlers only in the main thread, which is blocked here.  A signal does not
+    wake that thread if it arrives just before the wait begins, or is delivered to another thread.
+    Without the timeout, such a signal would not be handled until the next event.
     """
     while True:
         with suppress(Empty):

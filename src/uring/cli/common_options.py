@@ -49,7 +49,7 @@ def _keep(context: click.Context, option: Any, value: Any) -> None:
     source = context.get_parameter_source(option.name)
     if source not in _PRECEDENCE:
         return
-    # "table" is the first release's name for "text".
+    # Accept "table", which the first release used, as an alias for "text".
     if option.name == "output" and value == "table":
         value = "text"
     # The option may also have been given before the command's name.
@@ -125,7 +125,7 @@ OPTIONS = (
     _option(
         "--patience",
         type=Duration(0, 3600),
-        hidden=True,  # deprecated, but scripts for the first release use it
+        hidden=True,  # Deprecated, but kept for scripts written for the first release.
     ),
 )
 
@@ -140,10 +140,13 @@ def keys_of_settings_file() -> dict[str, str]:
 
 
 def accept_everywhere(command: click.Command) -> None:
-    """Add the common options to ``command`` and its subcommands, so they can follow the name."""
+    """Add the common options to ``command`` and its subcommands.
+
+    This lets users write the options after a command's name, as in ``uring get KEY --json``.
+    """
     for option in OPTIONS:
         hidden = copy.copy(option)
-        hidden.hidden = True  # They are listed only in "uring --help".
+        hidden.hidden = True  # List the common options only in "uring --help".
         command.params.append(hidden)
     command.epilog = command.epilog or '"uring --help" lists more options, such as --json.'
     if isinstance(command, click.Group):

@@ -1,8 +1,8 @@
 """A blocking client for the etcd API, which both etcd and uring serve.  Used by ``uring copy``.
 
-Each address maps to two key prefixes, one for clients' keys and one for rings, because uring stores
-them separately.  If the address is an etcd cluster that holds uring's data (``etcd://``), both lie
-under that address's prefix.
+uring stores clients' keys separately from rings, so the client has one key prefix for each.  An
+``etcd://`` address names an etcd cluster that holds uring's data.  In that case, both prefixes
+start with the prefix given in the address.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from uring.utils.runtime import threaded
 from uring.utils.runtime.endpoints import SECURE
 
 PAGE_KEYS = 100
-"""Keys per page, kept below the limit on operations per transaction."""
+"""The number of keys per page.  A whole page must fit in one transaction."""
 MARKER = b"uring-copy"
 """A scratch key that is written repeatedly to raise etcd's revision."""
 
@@ -58,7 +58,10 @@ class EtcdClient:
             self.rings = found.prefix + b"system/ring/"
 
     def call(self, method: Method[R], request: Message) -> R:
-        """Send a request that is safe to retry, and return the response.  Raises UringError."""
+        """Send a request that is safe to retry, and return the response.
+
+        Raises a UringError if the request or the login fails.
+        """
         calling = self._channel.call(
             method, request, repeatable=True, attempt_seconds=self._attempt_seconds
         )
@@ -104,20 +107,23 @@ class EtcdClient:
         self.call(methods.TXN, m.TxnRequest(success=tuple(ops)))
 
     def raise_revision(self, other: EtcdClient, seconds: float) -> str:
-        """Raise this cluster's revision to that of ``other``.  Return "" or the reason for failing.
+        """Raise this cluster's revision to match the revision of ``other``.
+
+        Return "" on success, otherwise the reason for the failure.
 
         Fencing tokens are revisions, so they keep increasing after a migration only if the target's
-        revision catches up.  uring nodes can raise their revision directly, but etcd's increases
-        only with writes.  The fallback therefore writes MARKER repeatedly for up to ``seconds``.
-        It is used only if one of the two addresses is ``etcd://``, because programs that use etcd
-        without uring would see those writes.
+        revision catches up. uring nodes can raise their revision directly, but etcd's revision
+        increases only with writes.  The fallback is therefore to write the scratch key MARKER
+        repeatedly, for up to ``seconds``.  The fallback is used only if one of the two addresses is
+        ``etcd://``, because programs that use etcd without uring would see those writes.
         """
         try:
             self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(other.revision))
             return ""
         except UringError as error:
             reason = f"raising it requires uring nodes and the admin role ({error})"
-        # Refresh the revision.  If that fails, the last known one is good enough for a warning.
+        # Send an empty transaction to refresh self.revision.  If that fails, the last known
+        # revision is good enough for a warning.
         with suppress(UringError):
             self._transact(())
         if self.revision < other.revision and (self.is_engine or other.is_engine):
@@ -132,7 +138,10 @@ class EtcdClient:
 
 
 def _parse_plain(address: str) -> EtcdAddress:
-    """Parse a plain etcd API address, which may have a login and TLS files as ``etcds://`` does."""
+    """Parse an address of the form HOST:PORT or http(s)://HOST:PORT.
+
+    Like an ``etcds://`` address, it may include a login and TLS files.
+    """
     place, mark, query = address.partition("?")
     place = re.sub(r"(?i)\bhttps?://", lambda scheme: scheme[0].lower(), place)
     parts = place.split(",")
@@ -148,6 +157,6 @@ def _parse_plain(address: str) -> EtcdAddress:
 
 
 def _after(prefix: bytes) -> bytes:
-    """Return the exclusive end of a prefix's key range.  In etcd, a zero byte means no end."""
+    """Return the exclusive end of a prefix's key range, or a zero byte, etcd's "no upper bound"."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else b"\0"

@@ -47,7 +47,7 @@ TABLE = "\b\nExit codes:\n" + "\n".join(
 )
 
 _CODES: dict[type[UringError], int] = {
-    # This must come first: a timeout while waiting for a lock can also be a Conflict.
+    # Check Unavailable first, because a timeout while waiting for a lock can also be a Conflict.
     Unavailable: UNAVAILABLE,
     NotFound: NOT_FOUND,
     BadRequest: BAD_USE,

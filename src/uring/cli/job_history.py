@@ -40,5 +40,8 @@ def show_history(settings: Settings, runs: Sequence[PastRun], all_tracebacks: bo
 
 
 def traceback_text(traceback: str) -> str:
-    """Escape and indent a traceback, even in a pipe, so it cannot imitate uring's own output."""
+    """Escape and indent a traceback, so that its text cannot be mistaken for uring's own output.
+
+    Unlike other text, a traceback is escaped even if the output is a pipe.
+    """
     return indent(printable(traceback).rstrip(), "  ")

@@ -14,16 +14,22 @@ from uring.utils.inputs.misspellings import quoted
 from uring.utils.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20
-"""The size limit for a document.  Nodes accept far less, but a file may be indented or in
-UTF-16."""
+"""The maximum size of a JSON document.
+
+It is far more than nodes accept, because a file may be indented or encoded in UTF-16.
+"""
 OBJECT_CHARACTERS_MAX = 10 << 20
-"""The length limit for one object.  The largest value fits even if every byte is a 6-character
-escape."""
+"""The maximum length of one JSON object.
+
+The largest allowed value fits, even if each of its bytes is written as a six-character escape.
+"""
 _DEPTH_MAX = 32
 
-# Also skip byte order marks, which concatenated files contain, and the 0x1e from "jq --seq".
+# Besides whitespace, match byte order marks, which occur in concatenated files, and the 0x1e
+# separator that "jq --seq" writes.
 _SPACE = re.compile("[\\s\ufeff\x1e]*")
-# Repetitions are bounded, because the regex engine uses memory for each one.
+# These patterns match at most 1000 repetitions at a time, because the regex engine uses memory for
+# each repetition.
 _BETWEEN_BRACKETS = re.compile(r'(?:[^"{}\[\]]+|"[^"\\\n]*"){0,1000}')
 _WITHIN_STRING = re.compile(r'(?:[^"\\\n]+|\\.){0,1000}')
 _MALFORMED = re.compile(r"JSON is malformed: (.*) \(byte (\d+)\)")
@@ -33,7 +39,10 @@ Place = tuple[int, int]
 
 
 def read_document(stream: IO[bytes], name: str) -> Any:
-    """Decode the single JSON document in ``stream``.  Raises InputError."""
+    """Decode the single JSON document in ``stream``.
+
+    Raises InputError if the document is empty, too large, or not valid JSON.
+    """
     text = files.decode(files.read_limited(stream, name, DOCUMENT_BYTES_MAX), name)
     if not text.strip():
         raise InputError(name, "it is empty")
@@ -95,7 +104,10 @@ class _Scanner:
         return place, _decode(self._consume(self._start + length), self._name, place)
 
     def _length_of_object(self) -> int:
-        """Return the length up to the closing bracket, or up to an obvious syntax error."""
+        """Return the number of characters in the next object, including its closing bracket.
+
+        If there is an obvious syntax error, return the length up to that error.
+        """
         length = 1
         depth = 1
         is_in_string = False

@@ -67,7 +67,7 @@ COMMANDS: dict[str, dict[str, str]] = {
         "completion": "Print a shell completion script.",
     },
 }
-"""Each command's one-line help, grouped by section.  The code is in ``commands/NAME.py``."""
+"""Each command's one-line help, by section.  A command's code is in ``commands/NAME.py``."""
 
 _ALL = {name: text for section in COMMANDS.values() for name, text in section.items()}
 
@@ -81,7 +81,7 @@ def _load(name: str) -> click.Command:
 
 
 class Commands(click.Group):
-    """A group that imports commands lazily, because some of them load Twisted or the store."""
+    """A click group that imports commands lazily, because some load Twisted or the storage code."""
 
     def make_context(
         self, info_name: str | None, args: list[str], parent: Any = None, **extra: Any
@@ -139,14 +139,16 @@ def _clean_variables() -> None:
     This modifies ``os.environ``, because click reads the variables from there.
     """
     for name, value in list(os.environ.items()):
-        # Leave the secret untouched: ``uring up`` nodes or a command under a lock may inherit it.
+        # Leave the peer secret unchanged, because child processes inherit it: the nodes of ``uring
+        # up``, or a command that runs under a lock.
         if name.startswith(PREFIX) and name != "URING_PEER_SECRET":
             os.environ[name] = clean(value)
 
 
 def _warn_of_unknown_variables() -> None:
     for variable, warning in unknown_variables(os.environ).items():
-        # click also defines a variable for each subcommand option, such as URING_PUT_TTL.
+        # Do not warn about the variables that click derives from subcommand options, such as
+        # URING_PUT_TTL.
         name = variable.removeprefix(PREFIX).partition("_")[0].lower()
         if name not in _ALL or variable not in _variables(_load(name), PREFIX + name):
             warn(warning)

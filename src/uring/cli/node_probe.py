@@ -23,9 +23,12 @@ from uring.utils.runtime.endpoints import endpoint
 T = TypeVar("T")
 
 PROBE_SECONDS = 4.0
-"""The timeout per request: long enough for a slow disk, but tolerable if a node hangs."""
+"""The timeout per request.  It allows for a slow disk, without waiting long for a hung node."""
 ADDRESSES_MAX = 200
-"""The maximum number of reported addresses to follow, because a node may not be trustworthy."""
+"""The maximum number of discovered addresses to probe per round.
+
+The limit protects against a node that reports a huge number of addresses.
+"""
 PROCESSES_MAX = 200
 """The maximum number of client processes whose problem reports are read."""
 
@@ -47,10 +50,11 @@ def probe_client(settings: Settings, address: str, retry: bool = False) -> BaseC
 def probe_all(
     settings: Settings, addresses: Iterable[str], depth: int = 0, brief: bool = False
 ) -> list[ProbeResult]:
-    """Probe ``addresses``, then follow the addresses those nodes report for ``depth`` more rounds.
+    """Probe ``addresses``, and the further addresses that those nodes report.
 
-    Each node appears once in the result, even if it has several addresses.  With ``brief``, request
-    only GET /status and GET /cluster.
+    Newly reported addresses are probed for up to ``depth`` more rounds.  Each node appears once in
+    the result, even if it has several addresses.  If ``brief`` is true, request only GET /status
+    and GET /cluster.
     """
     results: list[ProbeResult] = []
     for level in range(depth + 1):
@@ -61,7 +65,9 @@ def probe_all(
     for each in results:
         is_closed = each.outcome == Outcome.UNAUTHORIZED and not each.named
         if is_closed and settings.withholds_token([each.address]):
-            continue  # We did not send this node the token.  Other members report its state.
+            # The node refused us only because we withheld the token.  Skip it, since other members
+            # report its state.
+            continue
         node = each.cluster, each.id, each.status.get("instance"), each.has_diverged
         unique.setdefault(node if each.answered else plain(each.address), each)
     return list(unique.values())
@@ -103,7 +109,8 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.probe_disk()),
         )
         if refusal := next((error for _, error in answers if _FULL in error), None):
-            # The first request used the node's last free connection.
+            # The node is at its connection limit.  The earlier requests succeeded only because they
+            # got its last free connection.
             raise errors.Overloaded(refusal)
         (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:4]
         processes, _ = answers[4]

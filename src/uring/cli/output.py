@@ -31,7 +31,8 @@ def show_text(text: str | bytes) -> None:
     if sys.stdout.isatty():
         shown = text if isinstance(text, str) else text.decode("utf-8", "backslashreplace")
         click.echo(escaping.printable(shown).encode(sys.stdout.encoding, "backslashreplace"))
-    # Pass bytes, because click would strip ANSI escape sequences from a string.
+    # Encode the string first, because click strips ANSI escape sequences from strings but not from
+    # bytes.
     elif isinstance(text, str):
         click.echo(text.encode("utf-8", "surrogateescape"))
     else:

@@ -9,9 +9,12 @@ from contextlib import contextmanager, suppress
 from threading import Lock, Thread
 
 KEPT_BYTES = 1900
-"""How much output to keep.  A stored traceback has room for this much plus the exception."""
+"""How many bytes of output to keep.  They must fit in a stored traceback, with the exception."""
 DRAIN_SECONDS = 2.0
-"""How long to wait for remaining output, since a background process can keep the pipes open."""
+"""How long to wait for more output after the command exits.
+
+The wait is limited, because a background process can keep the pipes open.
+"""
 
 
 class OutputTail:
@@ -44,7 +47,8 @@ class OutputTail:
         while chunk := os.read(source, 1 << 16):
             with self._lock:
                 self._kept = (self._kept + chunk)[-KEPT_BYTES:]
-            # Keep draining the pipe even if the terminal is closed, or the command would block.
+            # Ignore write errors, such as from a closed terminal.  The pipe must still be drained,
+            # or the command would block.
             with suppress(OSError):
                 while chunk:
                     chunk = chunk[os.write(target, chunk) :]

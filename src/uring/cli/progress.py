@@ -62,10 +62,11 @@ def progress_bar(
     position: Callable[[], int] | None = None,
     hidden: bool = False,
 ) -> Iterator[Callable[[int], None]]:
-    """Show progress, and yield a function that advances it by a number of steps.
+    """Show a progress bar, and yield a function that advances it by a number of steps.
 
-    ``length`` is the total, or None if it is unknown.  If the total is not measured in steps (say,
-    a file size while the steps count keys), ``position`` must return how much of it is done.
+    ``length`` is the total, or None if it is unknown.  The total may be in a different unit than
+    the steps, such as a file size while the steps count keys.  In that case, pass a function
+    ``position`` that returns how much of the total is done.
     """
     if hidden or not sys.stderr.isatty():
         yield lambda steps: None

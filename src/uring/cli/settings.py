@@ -45,7 +45,7 @@ class Source(NamedTuple):
 
 
 class TokenScope(NamedTuple):
-    """Limits which nodes may receive a token that was stored with its cluster's endpoints."""
+    """The nodes that may receive a stored token: those of the cluster it was stored for."""
 
     endpoints: tuple[str, ...]
     ca: str | None
@@ -54,9 +54,9 @@ class TokenScope(NamedTuple):
     def includes(self, endpoint: str, trusted: str | None) -> bool:
         """Return whether the token may be sent to ``endpoint``.
 
-        ``trusted`` is the CA file that the client trusts.  A client sends nothing until it has
-        verified the server's certificate, so any TLS endpoint is allowed if that file holds only
-        the cluster's own CA.
+        Besides the listed endpoints, any TLS endpoint is allowed if ``trusted``, the client's CA
+        file, holds only the cluster's own CA.  This is safe because the client sends nothing until
+        it has verified the server's certificate.
         """
         if endpoint.lower() in map(str.lower, self.endpoints):
             return True
@@ -68,7 +68,7 @@ class TokenScope(NamedTuple):
             return False
 
 
-@dataclass  # not attrs, which is slower to import
+@dataclass  # A dataclass, because attrs is slower to import.
 class Settings:
     """The values of the common options, from the command line, the environment or a file."""
 
@@ -93,14 +93,14 @@ class Settings:
     def nodes(self) -> tuple[str, ...]:
         """The endpoints that the user specified, or else those of a cluster on this machine.
 
-        Raises Stop if there are none.
+        Raises Stop if there are no endpoints, or if this command cannot use an etcd:// address.
         """
         from uring.client import local_cluster
 
         self._warn_of_ignored_variables()
         if self._local is not None:
             return self._local.endpoints
-        # Do not print the address, which may contain a password.
+        # Keep the address out of the error message, because it may contain a password.
         if _is_etcd(self.endpoints) and not self.accepts_etcd:
             raise Stop(
                 exit_codes.BAD_USE,
@@ -114,7 +114,7 @@ class Settings:
         return found
 
     def _warn_of_ignored_variables(self) -> None:
-        """Warn if an empty or misnamed variable suggests that another cluster was meant."""
+        """Warn if an environment variable meant to select a cluster is empty or misnamed."""
         source = self.sources.get("endpoints")
         if source is None or source.kind is ParameterSource.DEFAULT_MAP:
             if source is not None and "URING_ENDPOINTS" in os.environ:
@@ -149,10 +149,10 @@ class Settings:
         return self.output == "json" if self.output else not sys.stdout.isatty()
 
     def _token_origin(self) -> tuple[str | None, str, TokenScope | None]:
-        """Return the token's file, a description of its source, and the nodes that may receive it.
+        """Return (token file, description of the token's source, scope).
 
-        If the file is None, the token comes from URING_TOKEN.  If the scope is None, any node may
-        receive the token.
+        The file is None if the token comes from URING_TOKEN.  The scope limits which nodes may
+        receive the token, and is None if any node may.
         """
         from uring.client.configuration import has_token_variable
 
@@ -177,7 +177,7 @@ class Settings:
             raise Stop(exit_codes.BAD_USE, f"{listed.source}: {problem}") from None
 
     def withholds_token(self, nodes: Sequence[str]) -> bool:
-        """Return whether the token is withheld because one of ``nodes`` is out of scope."""
+        """Return whether to withhold the token, because one of ``nodes`` may not receive it."""
         _, _, scope = self._token_origin()
         return scope is not None and not all(scope.includes(each, self.authority) for each in nodes)
 
@@ -195,9 +195,10 @@ class Settings:
         return None
 
     def token_for(self, nodes: Sequence[str]) -> str | None:
-        """Return the token to send to ``nodes``.  Raises click.BadParameter.
+        """Return the token to send to ``nodes``, or None.
 
-        The error message omits the option's value, in case the user passed the token itself.
+        Raises click.BadParameter if the token is unreadable or malformed.  The message omits the
+        file's name, in case the user passed the token itself instead of a file name.
         """
         from uring.client.configuration import read_token, token_in_environment
         from uring.client.transport.requests import authorization
@@ -216,7 +217,10 @@ class Settings:
 
     @property
     def certificate(self) -> tuple[str, str] | None:
-        """The paths of the client certificate and its key, if any.  Raises click.BadParameter."""
+        """The paths of the client certificate and its key, if any.
+
+        Raises click.BadParameter if the files are invalid.
+        """
         if self.cert_file is None and self.key_file is None:
             return None
         from uring.utils.runtime.tls_contexts import own_certificate
@@ -227,9 +231,10 @@ class Settings:
             raise click.BadParameter(str(problem), param_hint="--cert and --key") from None
 
     def blocking_client(self, *nodes: str, timeout: float = inf, retry: bool = True) -> Client:
-        """Return a client for ``nodes`` (by default, all endpoints).  ``timeout`` caps --timeout.
+        """Return a client for ``nodes``, or for all endpoints if no nodes are given.
 
-        Unlike the library's default, this client fails immediately if no node is reachable.
+        The client's timeout is the smaller of ``timeout`` and --timeout.  Unlike a default Client,
+        this one fails immediately if no node is reachable.
         """
         from uring.client.configuration import configure, patient_limits
         from uring.client.sync import Client

@@ -19,9 +19,10 @@ def default_path() -> str:
 
 
 def read(options: Mapping[str, str]) -> dict[str, Default]:
-    """Return the file's values by click parameter name.  Raises InputError.
+    """Return the settings file's values, keyed by click parameter name.
 
-    ``options`` maps each valid key in the file to its parameter name.
+    ``options`` maps each valid key in the file to its parameter name.  Raises InputError if the
+    file cannot be read or is invalid.
     """
     named = os.environ.get("URING_SETTINGS")
     path = named or default_path()

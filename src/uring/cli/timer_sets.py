@@ -46,7 +46,10 @@ def require_set(client: Client, set_name: str) -> None:
 
 
 def warn_if_unknown(client: Client, set_name: str) -> None:
-    """Warn about an unknown set, for commands that scripts expect to succeed on an empty one."""
+    """Warn if the set does not exist.
+
+    This is for commands that must not fail, because scripts expect them to succeed on an empty set.
+    """
     if message := unknown_set(client, set_name):
         warn(message)
 
@@ -62,9 +65,9 @@ class Workers:
     """The current activity of a set's workers."""
 
     running: set[str]
-    """The names of the timers that a live worker has claimed."""
+    """The names of the timers that live workers are currently running."""
     interrupted: dict[str, int]
-    """For each timer whose worker died mid-run, that attempt's start time in milliseconds."""
+    """Maps each timer whose worker died mid-run to the attempt's start time, in milliseconds."""
     limits: PublishedLimits
 
     def is_due(self, timer: Timer) -> bool:

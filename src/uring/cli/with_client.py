@@ -47,8 +47,8 @@ def _explained(error: UringError) -> str:
 def on_signals(handler: Callable[[int], object]) -> None:
     """Call ``handler`` for the signals that ask this process to exit."""
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        # Leave an ignored SIGINT or SIGHUP ignored (from nohup or a shell's &), so that child
-        # processes inherit that.
+        # If SIGINT or SIGHUP is ignored (because of nohup or a shell's &), install no handler, so
+        # that child processes keep ignoring the signal too.
         if number == signal.SIGTERM or signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, lambda number, frame: handler(number))
 

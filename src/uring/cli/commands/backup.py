@@ -133,7 +133,10 @@ def _check(manifest: Manifest, before: Manifest | None) -> None:
 def size_counter(
     directory: Path, advance: Callable[[int], None] = lambda size: None
 ) -> Callable[[int], None]:
-    """Wrap the progress callback ``advance`` so that it raises OSError on a nearly full disk."""
+    """Return a progress callback that checks the free disk space, then calls ``advance``.
+
+    The callback raises OSError if the disk that holds ``directory`` is nearly full.
+    """
 
     def add(size: int) -> None:
         if shutil.disk_usage(directory).free < RESERVE:

@@ -26,7 +26,7 @@ from uring.utils.inputs.files import SECRET_BYTES_MAX, InputError, decode, read_
 
 FOLLOW_SECONDS = 1.0
 RAISE_SECONDS = 10.0
-"""How long a copy without --follow keeps trying to raise the target's revision."""
+"""How long to spend raising the target's revision to the source's, after the keys are copied."""
 PUT_BYTES_MAX = 1 << 20
 """Maximum total size of the keys and values in one write.  etcd accepts up to 1.5 MiB."""
 REFUSED_SHOWN = 20
@@ -42,9 +42,9 @@ class Copy:
     """The prefix of the keys to copy, as stored at the source."""
     _target: bytes
     _prefix: bytes = b""
-    """The part of ``_source`` that clients see, without uring's internal prefix."""
+    """The key prefix as clients see it, that is, ``_source`` without uring's internal prefix."""
     _known: dict[bytes, int] = field(factory=dict, init=False)
-    """Maps each copied key to the source's modification revision when it was copied."""
+    """Maps each copied key to the modification revision that it had at the source when copied."""
     changed: int = field(default=0, init=False)
     leased: int = field(default=0, init=False)
     owners: int = field(default=0, init=False)
@@ -65,8 +65,9 @@ class Copy:
             present |= {each.key: each.mod_revision for each in items}
             changed = [each for each in items if self._known.get(each.key) != each.mod_revision]
             for batch in _batches(changed):
-                # Record the keys with revision 0 first.  If this pass is interrupted, the next one
-                # then copies or deletes them.
+                # Before writing, record the keys with the placeholder revision 0.  If this pass is
+                # interrupted, the next pass then copies them again, or deletes them if they are
+                # gone.
                 self._known |= dict.fromkeys((each.key for each in batch), 0)
                 self._store(batch)
             advance(len(page))
@@ -81,12 +82,13 @@ class Copy:
     def _delete(self, keys: list[bytes]) -> None:
         try:
             self._writer.delete(self._target, keys)
-        # Etcd may allow fewer operations per transaction, so retry one key at a time.
+        # The target may allow fewer operations per transaction, so retry one key at a time.
         except BadRequest:
             if len(keys) > 1:
                 for key in keys:
                     self._delete([key])
-            # A key that the target rejected, perhaps as too long, cannot be deleted either.
+            # Ignore the error if the target also refused to store this key, for example as too
+            # long.
             elif self._prefix + keys[0] not in self.refused:
                 raise
 
@@ -232,7 +234,7 @@ def copy(
 
 
 def _report(settings: Settings, copies: list[Copy], why_lower: str) -> None:
-    """Print the result.  Raises Stop if the target rejected any keys."""
+    """Print a summary of the copy, then raise Stop if the target rejected any keys."""
     copied, leased, owners = (
         sum(getattr(each, name) for each in copies) for name in ("changed", "leased", "owners")
     )

@@ -24,7 +24,7 @@ from uring.utils.inputs.units import parse_duration
 from uring.utils.runtime import threaded
 
 _STOPPED = {BY_SIGNAL + each for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)}
-"""Exit codes of a child that was killed by the same signal that is stopping this process."""
+"""The exit codes of a command that was killed by SIGTERM, SIGINT or SIGHUP."""
 
 
 class CommandFailed(Exception):
@@ -111,7 +111,8 @@ def cron(
         with tail.pipes() if keep_output else nullcontext((None, None)) as output:
             code = run_command(run, options["ttl"], command, variables, SimpleQueue(), output)
         if code in _STOPPED and signals:
-            # Cancel the run instead of failing it, so that another process retries it.
+            # The command was killed because this process is shutting down.  Cancel the run instead
+            # of failing it, so that another process retries it.
             raise threaded.ThreadedRuntime.Cancelled
         if code:
             error = CommandFailed(f"{command[0]} failed with exit code {code}")

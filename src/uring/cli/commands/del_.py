@@ -56,7 +56,7 @@ async def remove_all(client: BaseClient, prefix: str) -> int:
         for item in page.items:
             if isinstance(key_to_json(item.key), str):
                 deletes.append(("Delete", {"key": item.key}))
-            else:  # Only transactions accept keys that are not UTF-8.
+            else:  # A batch cannot contain a key that is not UTF-8, so use a transaction.
                 removed += (await client.txn(then=[delete_op(item.key)])).results[0] is not None
         for reply in await client.batch(deletes) if deletes else ():
             reply.expect(200, 404)

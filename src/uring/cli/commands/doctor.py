@@ -20,10 +20,13 @@ from uring.core.diagnosis.findings import Finding, ordered
 from uring.core.diagnosis.procfs import Machine
 
 AGAIN_SECONDS = 1.5
-"""The delay between rounds of probes, chosen because members report their state once a second."""
+"""The delay between rounds of probes.
+
+It exceeds one second, because members report their state once a second.
+"""
 PROBES_MAX = 3
 DEPTH_MAX = 2
-"""How many hops to follow from the given endpoints to the addresses that nodes report."""
+"""How many rounds of discovery to run.  Each round probes the new addresses that nodes reported."""
 
 
 @click.command(
@@ -71,7 +74,7 @@ def doctor(
 def examine(
     settings: Settings, named: list[str], local: LocalNode | None = None
 ) -> tuple[ClusterView, list[Finding]]:
-    """Probe the ``named`` addresses, and return their clusters' state and the problems found."""
+    """Probe the addresses in ``named``, and return the clusters' state and the problems found."""
     results = probe_all(settings, dict.fromkeys(named), DEPTH_MAX)
     machine = Machine() if local is None else local.machine
     view = ClusterView(results, process=lambda address: listener_of(machine, address))

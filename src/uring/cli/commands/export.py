@@ -62,8 +62,9 @@ class Export:
 class AwaitableClient:
     """Makes the blocking client's methods awaitable.  They still run in the calling thread.
 
-    Exports and imports are coroutines, so that the simulator can run them.  They must not run in
-    the client's event loop: a pipe could block it, and Ctrl-C would have no effect.
+    Exports and imports are written as coroutines, so that tests can run them in the simulator.  The
+    commands use this adapter to run them without an event loop.  In the client's event loop,
+    reading or writing a pipe could block the loop, and Ctrl-C would have no effect.
     """
 
     def __init__(self, client: Client) -> None:

@@ -248,7 +248,7 @@ def _add(
     node_id = folder.add_node(address, node_id, names, lifetime)
     instructions.added(folder, node_id, address)
     founder = folder.introduce_to_founder(address)
-    # Compose nodes mount their folders, so there is nothing to copy.
+    # Compose containers mount the node folders, so the user need not copy the changed file.
     if founder and not isinstance(folder, ComposeFolder):
         instructions.founder_changed(founder)
     (endpoint,) = folder.endpoints({node_id: address})
@@ -268,7 +268,8 @@ def _distribute_certificates(folder: ClusterFolder, changes_settings: bool) -> N
 def _install_settings(folder: ClusterFolder) -> bool:
     try:
         return installed_settings.install(folder.admin, Path(default_path()))
-    # For example, the home directory is read-only.  The instructions then explain URING_SETTINGS.
+    # The home directory may be read-only, for example.  The printed instructions then tell the user
+    # to set URING_SETTINGS instead.
     except OSError:
         return False
 
@@ -281,8 +282,8 @@ def _change_settings(
 ) -> list[Path]:
     """Apply ``change`` to the settings files in ``folder`` that match ``pattern``.
 
-    With ``also_installed``, also change the user's own settings if they are for this cluster.
-    Return the files that were changed.
+    If ``also_installed`` is true, also change the user's own settings files that refer to this
+    cluster.  Return the files that were changed.
     """
     files = sorted(folder.path.glob(pattern))
     if also_installed:

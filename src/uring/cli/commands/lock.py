@@ -77,14 +77,15 @@ def hold(lock: Lock, command: tuple[str, ...], settings: Settings) -> None:
     """Acquire the lock, run the command, and release the lock; exit with the command's code."""
     if command:
         require_executable(command[0])
-    # Suppress the client's warning about a lost lock, which is reported below instead.
+    # Suppress the client's log warning about a lost lock.  This function reports the loss itself.
     logging.getLogger("uring.client").setLevel(logging.ERROR)
     code = exit_codes.OK
     try:
         with lock:
             if command:
                 signals: SimpleQueue[int] = SimpleQueue()
-                # Queue signals instead of exiting, to hold the lock until the command has exited.
+                # Pass signals to run_command() instead of exiting immediately, so that the lock is
+                # held until the command has exited.
                 on_signals(signals.put)
                 code = run_command(lock, lock.ttl, command, {}, signals)
             else:

@@ -54,7 +54,8 @@ def list_(settings: Settings) -> None:
         each["leader"] = "leader" if each["leader"] else ""
     rows = [tuple(each.values()) for each in shown]
     show_table(rows, "id", "address", "vote", "role", "answers", "supports")
-    # "feature_level" is the old name for the cluster version.  Every release's nodes report it.
+    # The status fields call the cluster version "feature_level".  This older name is used here
+    # because nodes of every release report it.
     if waits_for := status.get("feature_level_waits_for"):
         names = ", ".join(map(str, waits_for))
         click.echo(
@@ -66,7 +67,10 @@ def list_(settings: Settings) -> None:
 
 
 def _cluster(settings: Settings) -> Cluster:
-    """Probe the endpoints and the members they report, and return the cluster.  Raises Stop."""
+    """Probe the endpoints and the members they report, and return the cluster.
+
+    Raises Stop if no member of a cluster responds.
+    """
     results = probe_all(settings, settings.nodes, depth=1, brief=True)
     clusters = ClusterView(results).named
     if clusters:

@@ -77,7 +77,8 @@ def show_(client: Client, settings: Settings, name: str) -> None:
     columns |= {"pid": "pid", "started": "started"}
     if found.get("balance") == "load":
         columns |= {"measured": "measured_load", "fullness": "fullness"}
-    # Balancing by load can scatter a worker's partitions over hundreds of ranges, so truncate them.
+    # Balancing by load can scatter a worker's partitions over hundreds of ranges.  In that mode,
+    # show only the first few ranges.
     text = _shortened if found.get("balance") == "load" else as_text
     workers = (
         {**each, "text": text(each["ranges"]), "started": local_time(each.get("started_at"))}
@@ -89,7 +90,10 @@ def show_(client: Client, settings: Settings, name: str) -> None:
 
 
 def _remarks(found: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a line for each unusual condition in a set.  Older nodes omit some fields."""
+    """Yield a line of text for each unusual condition in the partition set ``found``.
+
+    Some fields are optional, because older nodes do not report them.
+    """
     for field, title in (("unserved", "not served"), ("paused", "paused")):
         if found.get(field):
             yield f"{title}: {as_text(found[field])}"

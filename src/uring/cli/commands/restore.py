@@ -17,7 +17,7 @@ from uring.server import restore as restoring
 from uring.utils.inputs.addresses import without_scheme
 
 CLOCK_SECONDS = 5.0
-"""How far in the future a backup's timestamp may be before warning about this machine's clock."""
+"""Warn about this machine's clock if a backup's timestamp is further in the future than this."""
 WRONG_CLOCK = (
     "According to this machine's clock, the backup is from the future.  Fencing tokens are taken "
     "from this clock, and may be smaller than those after an earlier restore: correct the clock, "
@@ -60,7 +60,7 @@ def restore(
         else:
             directory = data_dir or Path(f"raft-leveldb-{node_id}")
             address = without_scheme(advertise)
-            # Skip the preview for a pipe, which can be read only once.
+            # The preview reads the whole file.  Skip it for a pipe, which can be read only once.
             keys = _preview(settings, file).keys if file.is_file() else None
             with progress_bar("restoring", file.stat().st_size, "bytes") as progress:
                 manifest = restoring.restore_file(file, directory, node_id, address, progress)

@@ -1,8 +1,9 @@
 """The command ``uring run``, which runs a program under a *witness*.
 
-A witness is a small process that monitors a worker and revokes its leases when it dies.  Here it is
-the program's parent, so it also forwards signals and reaps orphans.  ``lock``, ``elect`` and
-``cron`` use one for that purpose when they run as PID 1.
+A witness is a small process that monitors a worker and revokes the worker's leases when the worker
+dies.  Here, the witness is the program's parent, so it also forwards signals and reaps orphaned
+processes.  ``uring lock``, ``elect`` and ``cron`` use a witness for these two jobs when they run as
+PID 1.
 """
 
 from __future__ import annotations
@@ -49,15 +50,19 @@ def require_executable(program: str) -> None:
 
 
 def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> NoReturn:
-    """Replace this process with a witness that runs ``command`` and forwards signals to it."""
+    """Replace this process with a witness, a supervisor process that runs ``command``.
+
+    The witness forwards signals to the command, and reaps orphaned processes.
+    """
     words = [sys.executable, *interpreter_arguments(), *command]
     os.execve(sys.executable, words, {**os.environ, **variables})
 
 
 def reaping_orphans(act: Callable[..., None]) -> Callable[..., None]:
-    """Decorate a command so that it restarts itself under a witness if it runs as PID 1.
+    """Decorate a command so that, if it runs as PID 1, it restarts under a witness process.
 
-    PID 1 inherits all orphaned processes, which remain zombies until it reaps them.
+    PID 1 inherits all orphaned processes, which remain zombies until it reaps them.  The witness
+    becomes PID 1 and does the reaping.
     """
 
     @functools.wraps(act)

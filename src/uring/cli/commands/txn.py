@@ -27,7 +27,7 @@ def _parts(body: Any, name: str) -> list[Any]:
     if not isinstance(body, dict):
         raise InputError(name, 'this is not a transaction; use the form {"then": [...]}')
     for field, part in body.items():
-        # This must be an error: if "compare" were misspelled, the operations would run
+        # Do not ignore unknown fields: if "compare" were misspelled, the operations would run
         # unconditionally.
         if field not in _PARTS:
             raise InputError(

@@ -77,8 +77,8 @@ def up(settings: Settings, port: int | None, data_dir: Path, secure: bool) -> No
                 port = 0  # Unused: the existing configuration files specify the ports.
             else:
                 if port is None:
-                    # The lock keeps two clusters that start together from choosing the same ports.
-                    # Continue without it if it is unavailable.
+                    # Take a file lock, so that two clusters that start at the same time do not
+                    # choose the same ports.  If the lock cannot be taken, continue without it.
                     with suppress(OSError):
                         choosing.callback(os.close, lock_ports())
                     port = _free_port()
@@ -151,7 +151,8 @@ def _explain(cluster: Cluster, settings: Settings) -> None:
     program = _program()
     first = cluster.scheme + cluster.servers[0].address
     files = {"--ca": cluster.ca, "--token-file": cluster.token_file}
-    # The configured endpoints belong to another cluster, so the examples need explicit options.
+    # If endpoints are configured, a plain "uring" command would connect to them instead of this new
+    # cluster.  The example commands then need explicit connection options.
     if settings.endpoints:
         options = [word for name, file in files.items() if file for word in (name, file)]
         program += " " + shlex.join(["-e", first, *options])
@@ -213,7 +214,7 @@ def run_cluster(
 
 
 async def _run(cluster: Cluster, formed: Callable[[Cluster, float], None]) -> None:
-    """Start the cluster.  Raises NodeStopped when all nodes have exited."""
+    """Start the cluster and wait while it runs.  Raise NodeStopped once all nodes have exited."""
     began = time.monotonic()
     await cluster.start()
     await cluster.join()
@@ -251,7 +252,7 @@ def in_reactor(work: Callable[[Any], Awaitable[None]]) -> None:
         except CancelledError:
             raise SystemExit(exit_codes.INTERRUPTED) from None
         except BrokenPipeError:  # for example, the output was piped into "head"
-            # Redirect stdout, or Python would fail again when it flushes on exit.
+            # Redirect stdout to /dev/null, or Python's flush at exit would fail too.
             os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
             raise SystemExit(1) from None  # the same exit code that click uses for a broken pipe
         finally:

@@ -50,7 +50,7 @@ INODES_MIN = 100
 def parse_command(words: Sequence[str]) -> Settings:
     """Parse a node's command line, which may start with "twistd -n uring", into its settings.
 
-    Raises ValueError.
+    Raises ValueError if the options are invalid.
     """
     given = list(words)
     if "uring" in given:
@@ -98,7 +98,7 @@ class LocalNode:
 
     @property
     def name(self) -> str:
-        """The node's name in findings, in the same format that the cluster's diagnosis uses."""
+        """The node's name, in the same format as in the findings about the cluster."""
         return f"node {self.settings.node_id} ({self.address})"
 
     @property
@@ -107,7 +107,7 @@ class LocalNode:
         return self.machine.lock_holder(self.path / LOCK)
 
     def examine(self, view: ClusterView, others: Sequence[Finding]) -> list[Finding]:
-        """Check the local node, and merge its findings with the cluster's (``others``).
+        """Check the local node, and merge its findings with the cluster's findings, ``others``.
 
         Blocks for up to a second.
         """
@@ -126,7 +126,8 @@ class LocalNode:
         found = own + [each for each in others if (each.kind, each.subject) != unreachable]
         if has_data(self.path) and is_exposed(self.path):
             found.append(data_exposed(self.name, str(self.path), "this machine"))
-        # The process of a node in a container may not be visible, so also accept a response.
+        # A node in a container may have no visible process.  It also counts as running if it
+        # responds at its address.
         there = view.at(self.address)
         runs = self.process is not None or (
             there is not None and there.answered and there.id == self.settings.node_id
@@ -143,7 +144,7 @@ class LocalNode:
             if not (settings.peers or settings.bootstrap or settings.initial_cluster):
                 start += " --peer HOST:PORT"
             restore = ""
-            # Without peers, a backup may be the only other copy of its data.
+            # A node without peers may have been the only node, so suggest restoring a backup.
             if not settings.peers:
                 restore = (
                     f"uring restore FILE --id {settings.node_id} --advertise "
@@ -172,7 +173,7 @@ class LocalNode:
 
     def _configuration(self) -> Iterator[Finding]:
         try:
-            # This only validates the TLS settings, so it needs no reactor.
+            # secure() is called only to validate the TLS settings, so it needs no reactor.
             secure(self.settings, reactor=None)
             advertised(self.settings.advertise or self.settings.endpoint)
         except (ValueError, OSError) as problem:
@@ -210,8 +211,8 @@ class LocalNode:
         detail = ""
         if there is not None and there.answered:
             detail = f"node {there.id} of cluster {there.cluster or '(none)'} answers"
-        # Also accept a response with the node's ID: a proxy may own the port, or the process may
-        # not be visible.
+        # The port also counts as the node's own if the response carries the node's ID.  The PIDs
+        # may not match, because a proxy may own the port or the process may not be visible.
         is_own = detail and there is not None and there.id == self.settings.node_id
         if process is None or not (is_own or (listener and listener.pid == process.pid)):
             yield port_taken(address, listener, detail)
@@ -234,7 +235,7 @@ class LocalNode:
                 return
 
     def _old_format(self) -> Iterator[Finding]:
-        """Report a format 1 data directory that the node could not convert on startup."""
+        """Report a format 1 data directory that the node would fail to convert on startup."""
         if self.process is None and (why := conversion_problem(self.path, self.settings.node_id)):
             text, _, advice = why.partition("; ")
             yield Finding(Kind.DIRECTORY, self.name, text, next=[advice])

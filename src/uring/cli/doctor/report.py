@@ -54,7 +54,10 @@ def show_diagnosis(settings: Settings, view: ClusterView, findings: list[Finding
 
 
 def _with_options(settings: Settings, advice: str) -> str:
-    """Add the doctor's own connection options to a suggested command, so that it runs as shown."""
+    """Add the connection options that ``uring doctor`` was given to a suggested command.
+
+    The user can then run the suggestion unchanged.
+    """
     if not advice.startswith("uring ") or advice.startswith(_WITHOUT_CLUSTER):
         return advice
     words = advice.partition("  #")[0].split()

@@ -16,7 +16,10 @@ _REMEMBERED_MAX = 10_000
 
 @define
 class BulkLeases:
-    """Each method sends one batch, so the caller must stay within the batch size limit."""
+    """Grants leases and reads their TTLs in batches.
+
+    Each method sends a single batch, so callers must not pass more items than fit in a batch.
+    """
 
     _client: BaseClient
     _ttls: dict[int, float] = field(factory=dict, init=False)
@@ -43,8 +46,9 @@ class BulkLeases:
     async def _ask(self, command: str, name: str, values: Iterable[Any]) -> dict[Any, Any]:
         """Run ``command`` for each value in one batch, and return the results by value.
 
-        A result of None means that the caller must send that command on its own.  Unlike a batch, a
-        single command is retried after a failure and raises a specific error.
+        A result is None if the command failed or was not sent.  The caller must then send that
+        command on its own.  Unlike a batch, a single command is retried after a failure, and raises
+        a specific error.
         """
         results = dict.fromkeys(values)
         if len(results) > 1:

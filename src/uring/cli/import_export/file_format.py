@@ -29,8 +29,10 @@ class Record:
     value: Value
     ttl: float | None = None
     running: bool | None = None
-    """Whether the key belongs to a running process, such as a lock holder or a worker.  None means
-    that this can be inferred from the key's name and TTL."""
+    """Whether the key belongs to a running process, such as a lock holder or a worker.
+
+    If None, :meth:`is_running` infers the answer from the key's name and TTL.
+    """
     place: Place = field(default=(0, 0), eq=False)
     """The record's (line, column) in the file.  The column is 0 if the record starts the line."""
 

@@ -23,12 +23,17 @@ from uring.errors import BadRequest, Conflict, Forbidden, NotFound, UringError
 from uring.utils.inputs.files import InputError
 
 BATCH_BYTES_MAX = 256 * 1024
-"""The data size per transaction.  It fits into a request even if JSON escaping makes it
-6x larger."""
+"""The maximum data size per transaction.
+
+It is small enough to fit in a request even if JSON escaping makes the data six times larger.
+"""
 GROUP_RECORDS_MAX = 1024
 GROUP_BYTES_MAX = 4 * BATCH_BYTES_MAX
-"""The data size per group of records.  Within a group, records with the same TTL share a lease,
-because one lease per key would be slow and a cluster has at most LEASES_MAX."""
+"""The maximum data size of a group, the records that are buffered before they are stored.
+
+Within a group, records with the same TTL share a lease.  One lease per key would be slow, and a
+cluster can have only LEASES_MAX leases.
+"""
 
 
 @define
@@ -51,8 +56,11 @@ class Import:
     """The records in the request that is in flight."""
     _leases: BulkLeases = field(init=False)
     _finds_leases: bool = field(default=False, init=False)
-    """Whether the last batch with TTLs found existing leased keys.  If so, the next probably will
-    too."""
+    """Whether the last lookup found keys that already had a lease.
+
+    If so, the next batch probably has such keys too, so its leases are looked up before it is
+    written.
+    """
 
     def __attrs_post_init__(self) -> None:
         self._leases = BulkLeases(self._client)
@@ -60,7 +68,8 @@ class Import:
     async def run(self, records: Iterable[Record]) -> None:
         """Import ``records``.
 
-        On failure, raises Stop with the file position, the cause, and the number of keys stored.
+        On failure, raises Stop with a message that gives the position in the file, the cause, and
+        the number of keys stored so far.
         """
         try:
             try:
@@ -88,7 +97,7 @@ class Import:
                 await self._send_group()
             self._count(self._includes_running and await self._store_running(record))
         elif record.key.startswith(CRASHES):
-            pass  # Skip crash records: they describe other processes, not those running here.
+            pass  # Skip crash records, which describe processes of the exported cluster.
         elif self._timers.take(record):
             if self._timers.is_full:
                 await self._send_timers()
@@ -100,8 +109,8 @@ class Import:
             self._group[record.key] = record
             self._size += _size(record)
             is_full = self._size >= GROUP_BYTES_MAX or len(self._group) == GROUP_RECORDS_MAX
-            # Store a timer set's pause key right away, so that the timers that follow it do not
-            # start.
+            # Store the key that pauses a timer set immediately.  Otherwise, the set's timers, which
+            # follow it in the file, could be stored first and start running.
             if is_full or is_pause(record):
                 await self._send_group()
 
@@ -112,7 +121,10 @@ class Import:
         self._advance(keys * is_stored)
 
     async def _used_by_workers(self, record: Record) -> Item | None:
-        """Return the existing key if running partition workers depend on it, or None."""
+        """Return the cluster's copy of the record's key if running partition workers depend on it.
+
+        Otherwise, return None.
+        """
         if not isinstance(key_to_json(record.key), str):  # Partition keys are always UTF-8.
             return None
         workers = partitions.workers_that_use(record.key.encode())
@@ -133,7 +145,7 @@ class Import:
         return (await self._client.txn(absent, [put_op(record.key, record.value, lease)])).succeeded
 
     async def _store_progress(self, record: Record, progress: tuple[int, ...]) -> bool:
-        """Store a schedule's key, unless the cluster's copy has progressed further.
+        """Store a schedule's state, unless the cluster has a more recent state for it.
 
         Return whether the key was stored.
         """
@@ -167,7 +179,7 @@ class Import:
             await self._send(batch, new)
 
     async def _send(self, batch: Sequence[Record], new: dict[float, int]) -> None:
-        """Store a batch.  ``new`` maps TTLs to the leases already granted for the batch's group."""
+        """Store a batch.  ``new`` maps TTLs to leases granted for earlier batches, for reuse."""
         try:
             await self._store(batch, new)
         # A lease has just expired or has reached its key limit, so retry with fresh leases.
@@ -187,8 +199,8 @@ class Import:
         self._sending = batch
         timed = [each for each in batch if each.ttl is not None]
         if timed and not (self._finds_leases or _size(batch[0]) > BATCH_BYTES_MAX):
-            # Usually none of the keys has a lease yet.  Checking that in the transaction saves a
-            # read.
+            # Usually none of the keys has a lease yet.  Try a transaction that is conditional on
+            # that, which saves reading the keys first.
             unleased = [compare(each.key, "lease", 0) for each in timed]
             puts = await self._puts(batch, {}, new)
             if (await self._client.txn(unleased, [put_op(*each) for each in puts])).succeeded:
@@ -196,8 +208,8 @@ class Import:
                 return
         present = await self._present_leases(timed)
         locks = {key for key in present if ephemeral_keys.is_running(key_bytes(key), present[key])}
-        # Keep an existing lease that has the same TTL.  A process may be renewing it, and would
-        # lose its key if the key moved to a new lease.
+        # If a key already has a lease with the same TTL, keep that lease.  A process may be
+        # renewing it, and the key would expire if it were moved to a new lease.
         ttls = await self._leases.ttls(present.values()) if keeps_leases else {}
         kept = {
             each.key: present[each.key]
@@ -205,13 +217,14 @@ class Import:
             if ttls.get(present.get(each.key, 0)) == each.ttl
         }
         puts = await self._puts([each for each in batch if each.key not in locks], kept, new)
-        # A value this large might exceed the request limit once it is JSON-escaped.
+        # JSON escaping could push a value this large over the request limit, so do not send it as a
+        # JSON string.
         if puts and _size(batch[0]) > BATCH_BYTES_MAX:
             ((key, value, lease),) = puts
             if isinstance(key_to_json(key), str):
                 await self._client.store(key, value, lease=lease)
-            # Only transactions accept keys that are not UTF-8.  Send the value as base64 so that it
-            # fits.
+            # A key that is not UTF-8 can be sent only in a transaction.  Pass the value as bytes,
+            # which are sent as base64 and so still fit in the request.
             else:
                 data = value.encode() if isinstance(value, str) else value
                 await self._client.txn(then=[put_op(key, data, lease)])
@@ -242,7 +255,10 @@ class Import:
 
 
 def _size(record: Record) -> int:
-    """Estimate a record's size in a request.  The key counts twice, as it may also be compared."""
+    """Estimate a record's size in a request.
+
+    The key counts twice, because a transaction may contain it in both a comparison and a put.
+    """
     return 2 * len(record.key) + len(record.value)
 
 

@@ -1,7 +1,8 @@
 """Stores the timers for ``uring import``, rebuilding their index entries.
 
-The index entries in the file are ignored.  An export is not an atomic snapshot, so a timer that was
-running or being set may be missing from the exported indexes, and would then never run.
+The index entries in the file are ignored, because an export is not an atomic snapshot.  A timer
+that was running or being set during the export may be missing from the exported indexes, and would
+then never run.
 """
 
 from __future__ import annotations
@@ -22,7 +23,11 @@ from uring.core.recipes.stored_json import Stored
 TIMERS_MAX = OPERATIONS_MAX // 4
 """The maximum number of timers per transaction.  Each timer needs up to four keys."""
 CHARACTERS_MAX = 128 * 1024
-"""The size at which a batch is sent, leaving room for the last timer, indexes and comparisons."""
+"""A batch of timers is sent once its estimated size reaches this many characters.
+
+The limit leaves room in the request for the timer that crosses it, and for index entries and
+comparisons.
+"""
 
 _INDEXES: dict[str, type[Stored]] = {
     "due": timers.Entry,
@@ -76,8 +81,8 @@ class TimerImport:
         total = len(new)
         self.records = []
         self._timers = {}
-        # The revisions of existing claims: a cancelled timer with the same name may still be
-        # running.
+        # Maps existing claims (keys that mark a timer as running) to their revisions.  A claim can
+        # exist without its timer, if a timer with the same name was cancelled while running.
         claims: dict[str, int] = {}
         while new:
             names = [key for keys, name, _ in new for key in (keys.timer + name, keys.run + name)]

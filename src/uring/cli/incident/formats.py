@@ -41,9 +41,9 @@ def _describe(report: Report, source: Source) -> str:
 
 
 def _reporters(report: Report, event: Event) -> str:
-    """List the nodes that reported an event.  Return "" if all responding nodes did.
+    """Return the nodes that reported ``event`` as text, such as "nodes 1, 3".
 
-    A log message always lists its nodes.
+    Return "" if all responding nodes reported the event, unless the event is a log message.
     """
     answered = {source.id for source in report.sources if not source.problem}
     if set(event.reported_by) == answered and event.kind not in LEVELS:

@@ -43,7 +43,7 @@ class Source:
     problem: str = ""
     """Why the node did not respond; empty if it did."""
     clock_ahead: float = 0.0
-    """How many seconds the node's clock, and so its log timestamps, are ahead of this machine's."""
+    """How many seconds the node's clock is ahead of this machine's clock."""
     remembers_since: float = 0.0
     """The Unix timestamp from which the node's event history is complete."""
 
@@ -110,7 +110,11 @@ def make_report(
 
 
 async def _ask(settings: Settings, result: ProbeResult, last: int) -> tuple[Source, list[Event]]:
-    """Fetch one node's events.  The node reports their ages, so its clock skew does not matter."""
+    """Fetch one node's events.
+
+    The node reports how long ago each event happened, so the times are right even if its clock is
+    not.
+    """
     name = f"node {result.id} ({result.advertised})"
     try:
         async with probe_client(settings, result.address, retry=True) as client:
@@ -163,7 +167,7 @@ class Span:
 def spans(report: Report, node: int) -> Iterator[Span]:
     """Yield the periods in which a node was leader, unresponsive or faulty.
 
-    Only events that most of the other nodes confirm are used.
+    The periods are based only on events that a majority of the other nodes confirm.
     """
     events = [each for each in report.events if _is_confirmed(report, each)]
     own = [each for each in events if each.node == node]
@@ -179,7 +183,8 @@ def spans(report: Report, node: int) -> Iterator[Span]:
         ],
     }
     for kind, changes in states.items():
-        # If the first change leaves the state, the node was already in it when the report began.
+        # If the first recorded change is an exit from the state, the node must have been in that
+        # state since the start of the report.
         began = report.began if changes and not changes[0][1] else None
         for time_, begins in changes:
             if begins:
@@ -194,9 +199,10 @@ def spans(report: Report, node: int) -> Iterator[Span]:
 
 
 def _is_confirmed(report: Report, event: Event) -> bool:
-    """Return whether a majority of the other nodes with history for that time report ``event``.
+    """Return whether a majority of the other nodes reported ``event``.
 
-    One node's word is not enough, because an isolated node sees all the others as down.
+    Only nodes whose history covers the event's time are counted.  A single report is not enough,
+    because an isolated node sees all the other nodes as down.
     """
     witnesses = [
         source.id

@@ -29,7 +29,10 @@ def _ip(host: str) -> IPv4Address | IPv6Address | None:
 
 
 def host_name(text: str) -> str:
-    """Normalize a host name or IP address for use in a certificate.  Raises ValueError."""
+    """Normalize a host name or IP address for use in a certificate.
+
+    Raises ValueError if ``text`` is invalid or reserved, or if other machines cannot connect to it.
+    """
     address = _ip(text.removeprefix("[").removesuffix("]"))
     if address is not None:
         if address.is_unspecified or address.is_multicast or "%" in text:
@@ -49,7 +52,7 @@ def host_name(text: str) -> str:
 
 
 def client_name(text: str) -> str:
-    """Validate the name for a client's certificate and folder.  Raises ValueError."""
+    """Return ``text`` if it can name a client's certificate and folder, else raise ValueError."""
     if len(text) > _CLIENT_NAME_MAX or not _CLIENT_NAME.fullmatch(text):
         raise ValueError(
             f"{text!r} is not a valid client name; use up to {_CLIENT_NAME_MAX} letters, digits "
@@ -61,7 +64,7 @@ def client_name(text: str) -> str:
 
 
 def image_name(text: str) -> str:
-    """Validate a container image reference.  Raises ValueError."""
+    """Return ``text`` if it is a valid container image reference, else raise ValueError."""
     if not _IMAGE.fullmatch(text):
         raise ValueError(f"{text!r} is not an image name; use REGISTRY/NAME:TAG")
     return text
@@ -76,7 +79,7 @@ class Address:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Parse HOST or HOST:PORT.  Raises ValueError."""
+        """Parse HOST or HOST:PORT.  Raises ValueError if the host or the port is invalid."""
         text = re.sub(r"(?i)^https://", "", text.strip()).removesuffix("/")
         if _ip(text) is not None:
             return cls(host_name(text), DEFAULT_PORT)
@@ -109,6 +112,6 @@ class Address:
 
     @property
     def names(self) -> list[str]:
-        """The names for the node's certificate, including localhost if it listens there."""
+        """The names for the node's certificate, including localhost if the node listens there."""
         is_local = self.interface in ("", "127.0.0.1")
         return [self.host, "localhost", "127.0.0.1"] if is_local else [self.host]

@@ -1,6 +1,6 @@
 """Creates and updates files and folders without leaving them half-written after an error.
 
-All functions raise OSError, or ValueError with a message for the user.
+On failure, the functions raise OSError, or ValueError with a message for the user.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ def new_folder(path: Path, mode: int) -> Iterator[Path]:
         raise ValueError(f"{path} exists, and will not be overwritten")
     is_new = not path.exists()
     path.mkdir(0o700, parents=True, exist_ok=True)
-    # Move files into ``path`` rather than replacing it: it may be the working directory or a mount
+    # Create the temporary folder inside ``path``, and move its files up afterwards.  ``path``
+    # itself cannot be replaced by a rename, because it may be the working directory or a mount
     # point.
     new = Path(mkdtemp(prefix=".new-", dir=path))
     try:
@@ -60,7 +61,8 @@ def write_folder(path: Path, mode: int, files: Mapping[str, bytes]) -> None:
 def write_files(folder: Path, files: Mapping[str, bytes]) -> None:
     """Create files with fixed modes, regardless of the umask.
 
-    Secrets are private.  Other files are world-readable, so that the node's user can read them.
+    Files with secrets are readable only by their owner.  Other files are world-readable, so that
+    the user that runs the node can read them.
     """
     for name, content in files.items():
         is_secret = name == "token" or name.endswith((".key", "secrets.yaml"))

@@ -85,7 +85,10 @@ def issue(authority: KeyPair, name: str, hosts: Sequence[str], lifetime: timedel
 def renewed(
     authority: KeyPair, pem: bytes, more_hosts: Sequence[str], lifetime: timedelta
 ) -> x509.Certificate:
-    """Reissue a certificate for the same key, adding ``more_hosts``.  Raises ValueError."""
+    """Reissue a certificate for the same key, adding ``more_hosts``.
+
+    Raises ValueError unless ``pem`` is a certificate that uring issued with ``authority``.
+    """
     try:
         old = x509.load_pem_x509_certificate(pem)
         old.verify_directly_issued_by(authority.certificate)
@@ -109,7 +112,7 @@ def _sign(
     lifetime: timedelta,
 ) -> x509.Certificate:
     builder = _builder(subject, key, authority, lifetime, is_authority=False)
-    # Nodes need this too, because they connect to each other as clients.
+    # Node certificates also need CLIENT_AUTH, because nodes connect to each other as TLS clients.
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if hosts:
         usages.insert(0, ExtendedKeyUsageOID.SERVER_AUTH)

@@ -117,8 +117,9 @@ class ComposeFolder(ClusterFolder):
 
 
 def _first_port(text: str) -> int:
-    """Infer node 1's host port from the first node that publishes a port."""
-    # Ignore an invalid file here.  It matters only when adding a node, which reports the error.
+    """Return node 1's host port, inferred from the first node service that publishes a port."""
+    # Fall back to the default if the file is invalid.  The error matters only when a node is added,
+    # and is reported then.
     with suppress(ValueError, AttributeError, TypeError):
         for service in compose_file.load(text, _FILE).get("services", {}).values():
             node = re.search(r"\bnode-([0-9]+)\b.*/etc/uring", str(service.get("volumes")))
@@ -129,23 +130,23 @@ def _first_port(text: str) -> int:
 
 
 def _host_port(entry: str | Mapping[str, Any]) -> int | None:
-    """Return the host port from a ``ports`` entry, or its default if it is ``${VAR:-PORT}``."""
+    """Return the host port from a ``ports`` entry.  For ``${VAR:-PORT}``, return PORT."""
     text = entry if isinstance(entry, str) else f"{entry.get('published')}:{entry.get('target')}"
     found = re.search(rf"(?:^|:-?)([0-9]+)\}}?:{DEFAULT_PORT}(?:/tcp)?$", text)
     return int(found[1]) if found else None
 
 
 def _share_key(node: Path) -> None:
-    """Make the node's key world-readable, so that the container's user can read it.
+    """Make the node's private key world-readable, so that the container's user can read it.
 
-    Changing its owner instead would require root.  Other users on the host still cannot read the
-    key, because they cannot enter the cluster's folder.
+    Making that user the file's owner would require root.  Other users on the host still cannot read
+    the key, because they cannot enter the cluster's folder.
     """
     (node / "node.key").chmod(0o644)
 
 
 def _checkout() -> Path:
-    """Find the uring checkout from which Compose builds the image.  Raises ValueError."""
+    """Find the uring checkout that Compose builds the image from, or raise ValueError."""
     for folder in _possible_checkouts():
         if (folder / CONTAINERFILE).is_file() and (folder / "src/uring").is_dir():
             return folder

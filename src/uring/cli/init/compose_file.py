@@ -15,7 +15,7 @@ from uring.utils.inputs.files import InputError
 def load(text: str, name: str) -> dict[str, Any]:
     """Parse a Compose file, leaving scalars as strings and merge keys unresolved.
 
-    Raises InputError.
+    Raises InputError if ``text`` is not a valid YAML mapping.
     """
     try:
         # BaseLoader is the only loader that accepts Compose's custom tags, such as !override.
@@ -31,7 +31,11 @@ def load(text: str, name: str) -> dict[str, Any]:
 
 
 def add_entries(text: str, name: str, additions: Mapping[str, str]) -> str:
-    """Append YAML entries to top-level sections, given as {section: YAML}.  Raises InputError."""
+    """Return the Compose file ``text`` with entries appended to its top-level sections.
+
+    ``additions`` maps each section's name to the YAML to append.  Raises InputError if an entry
+    already exists, or if it cannot be added without changing the rest of the file.
+    """
     for section, entries in additions.items():
         before = load(text, name)
         existing = before.get(section) or {}

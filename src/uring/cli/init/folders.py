@@ -51,7 +51,7 @@ _CLIENT_CA = {"client-ca": f"{FOLDER}/ca.pem"}
 class ClusterFolder:
     """Reads and writes a cluster's files.
 
-    All methods raise OSError, or ValueError with a message for the user.
+    On failure, the methods raise OSError, or ValueError with a message for the user.
     """
 
     path: Path
@@ -116,13 +116,14 @@ class ClusterFolder:
     def create(
         self, addresses: Sequence[Address], names: Sequence[str], lifetime: timedelta
     ) -> None:
-        """Write all of a new cluster's files, or none.
+        """Write a new cluster's files.  If an error occurs, no files are left behind.
 
         ``names`` are extra host names to include in every node's certificate.
         """
         members = dict(enumerate(addresses, 1))
         _require_distinct(addresses)
-        # Use a unique name, because a client that trusts several clusters looks up each CA by name.
+        # Give the CA a unique name, because a client that trusts several clusters looks up each CA
+        # by name.
         authority = new_authority(f"uring authority {secrets.token_hex(4)}")
         token_id, secret = new_id_and_secret()
         forming = templates.forming(members, f"{token_id}:{digest(secret).hex()}")
@@ -144,7 +145,10 @@ class ClusterFolder:
     def add_node(
         self, address: Address, node_id: int | None, names: Sequence[str], lifetime: timedelta
     ) -> int:
-        """Write the folder for a new node and return its ID.  This does not make it a member."""
+        """Write the folder for a new node, and return the node's ID.
+
+        The node must still be added to the running cluster with ``uring members add``.
+        """
         authority = self._authority()
         others = self.addresses()
         if not others:
@@ -157,15 +161,16 @@ class ClusterFolder:
         names = [*self.shared_names(), *names]
         files = self._node_files(authority, node_id, address, names, lifetime, joining)
         with new_folder(self.node(node_id), 0o755) as new:
-            keep_out_of_git(self.path)  # Earlier releases wrote no .gitignore.
+            keep_out_of_git(self.path)  # Folders from earlier releases have no .gitignore.
             write_files(new, files)
         return node_id
 
     def introduce_to_founder(self, address: Address) -> Path | None:
         """Add ``address`` to the first node's peers if the cluster started with one or two nodes.
 
-        Otherwise, a founding node that knows only itself would create a second cluster after losing
-        its disk.  Return the path of the changed configuration, or None if nothing changed.
+        Without this, a first node whose configuration lists only itself would create a second
+        cluster after losing its disk.  Return the path of the changed configuration file, or None
+        if nothing changed.
         """
         founder = self.node_ids()[0]
         options = self._options(founder)
@@ -188,8 +193,8 @@ class ClusterFolder:
         """Configure the nodes to require client certificates, and issue one for the admin."""
         authority = self._authority()
         if not (self.admin / "client.pem").exists():
-            # --client cannot produce a name with a space, so this one never inherits a client's
-            # role.
+            # The name contains a space, which --client does not allow.  The admin's certificate
+            # therefore never gets a role that was granted to a client's name.
             write_files(self.admin, _client_files(authority, "uring admin", lifetime))
         for node_id in self.node_ids():
             if "client-ca" not in self._options(node_id):
@@ -198,8 +203,8 @@ class ClusterFolder:
     def renew(self, names: Sequence[str], lifetime: timedelta) -> dict[Path, x509.Certificate]:
         """Reissue all node and client certificates, adding ``names`` to the nodes' certificates.
 
-        Private keys are kept.  Each renewal therefore changes a single public file, and cannot
-        leave a certificate and its key mismatched.
+        The private keys stay the same.  Only the certificate files change, so a certificate and its
+        key can never end up mismatched.
         """
         authority = self._authority()
         certificates = {}

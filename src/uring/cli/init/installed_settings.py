@@ -1,6 +1,6 @@
 """Installs the admin's files as the user's ``uring`` settings, and keeps that copy up to date.
 
-All functions raise OSError, or ValueError with a message for the user.
+On failure, the functions raise OSError, or ValueError with a message for the user.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ _CERTIFICATE = {"cert": "client.pem", "key": "client.key"}
 
 
 def install(admin: Path, file: Path) -> bool:
-    """Install the ``admin`` folder as the settings ``file``, with its other files next to it.
+    """Copy the ``admin`` folder's config.toml to ``file``, and its other files next to ``file``.
 
-    Return False without writing anything if any of the files already exists.
+    Return False without writing anything if any of the target files already exists.
     """
     files = {each.name: each.read_bytes() for each in admin.iterdir()}
     # Write the settings file last, after the files that it refers to.
@@ -27,7 +27,7 @@ def install(admin: Path, file: Path) -> bool:
     if any(os.path.lexists(file.parent / name) for name in files):
         return False
     file.parent.mkdir(0o700, parents=True, exist_ok=True)
-    # Many people keep their configuration directory in git.
+    # Have git ignore the secrets, because many people keep their configuration directory in git.
     keep_out_of_git(file.parent, "/token\n/client.key")
     write_files(file.parent, files)
     return True
@@ -49,7 +49,7 @@ def add_endpoint(file: Path, endpoint: str) -> None:
 
 
 def use_certificate(file: Path, admin: Path) -> None:
-    """Add the admin's certificate to the settings ``file``, unless it uses another one."""
+    """Add the admin's certificate to the settings ``file``, unless the file has another one."""
     certificate, key = (file.parent / name for name in _CERTIFICATE.values())
     originals = {name: (admin / name).read_bytes() for name in _CERTIFICATE.values()}
     if key.exists() and key.read_bytes() == originals[key.name]:

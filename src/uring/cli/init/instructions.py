@@ -166,7 +166,8 @@ def _quoted(path: Path) -> str:
 
 
 def _how_to_start(folder: ClusterFolder, node_id: int) -> str:
-    # The service's user does not own the files, so preserve their modes despite root's umask.
+    # The cp command preserves file modes.  Otherwise, root's umask could make the files unreadable
+    # for the service's user, which does not own them.
     return f"""\
   {twist_uring()} --config {_quoted(folder.configuration(node_id))}
 

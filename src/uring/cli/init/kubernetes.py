@@ -28,12 +28,14 @@ _SECRET_FILES = {
     for node_id in _NODE_IDS
     for name in ("uring.toml", "ca.pem", "node.pem", "node.key")
 }
-"""Maps each Secret key to its file path.  The pods share a template, so each mounts all
-the files."""
+"""Maps each key of the Kubernetes Secret to the file path at which it is mounted.
+
+Every pod mounts the files of all nodes, because the pods share one template.
+"""
 
 
 def namespace_name(text: str) -> str:
-    """Validate a Kubernetes namespace name.  Raises ValueError."""
+    """Return ``text`` if it is a valid Kubernetes namespace name, else raise ValueError."""
     if not re.fullmatch(_NAMESPACE, text):
         raise ValueError(
             f"{text!r} is not a valid namespace; use up to 63 lowercase letters, digits and hyphens"
@@ -68,7 +70,7 @@ class KubernetesFolder(ClusterFolder):
         return self.manifests / _SECRETS
 
     def pods(self) -> tuple[Address, ...]:
-        """Return the pods' addresses.  The DNS resolver appends the cluster's domain."""
+        """Return the pods' addresses.  The DNS resolver appends the cluster's domain to them."""
         domain = f"uring-nodes.{self.namespace}.svc"
         return tuple(Address(f"uring-{each}.{domain}", DEFAULT_PORT) for each in _NODE_IDS)
 
@@ -104,7 +106,8 @@ class KubernetesFolder(ClusterFolder):
             _SECRETS: self._secrets(new),
             "uring.yaml": self._manifest("uring.yaml", items=indent(items, " " * 14)),
         }
-        # Kubectl applies files in alphabetical order, so the namespace is created first.
+        # kubectl applies files in alphabetical order, so namespace.yaml comes before the files that
+        # need the namespace.
         if self.creates_namespace:
             files["namespace.yaml"] = self._manifest("namespace.yaml")
         write_folder(new / _MANIFESTS, 0o755, files)

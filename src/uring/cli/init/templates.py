@@ -97,10 +97,10 @@ def _cluster(addresses: Sequence[Address]) -> str:
 
 
 def systemd_unit() -> str:
-    """Return the systemd unit from ``uring files``, adapted for a key that only root can read."""
+    """Return the packaged systemd unit, adapted for a private key that only root can read."""
     unit = (files("uring.server") / "deployment/systemd/uring.service").read_text("utf-8")
-    # Drop the configuration check.  It needs the key, and some systemd versions do not pass
-    # credentials to ExecStartPre=.
+    # Remove the configuration check in ExecStartPre=.  The check needs the private key, and some
+    # systemd versions do not pass credentials to ExecStartPre=.
     unit = re.sub(r"(?m)^ExecStartPre=.*\n", "", unit[unit.index("[Unit]") :])
     unit = re.sub(r"(?m)^# (?:The secret that nodes share).*\n(?:#.*\n)*", "", unit)
     unit = re.sub(

@@ -16,13 +16,13 @@ Kind: TypeAlias = Literal["read", "write"]
 Request: TypeAlias = tuple[Kind, Any]
 """A request's kind and its encoded form."""
 Sample: TypeAlias = tuple[Kind | UringError, float, int]
-"""A group of responses, as (request kind or error, latency in seconds, count)."""
+"""A group of responses with the same outcome and latency: (kind or error, seconds, count)."""
 
 
 class Connection(ABC):
-    """A connection to one server.  It reports to the ``on_samples`` and ``on_lost`` callbacks.
+    """A connection to one server, with the callbacks ``on_samples`` and ``on_lost``.
 
-    It parses responses only as far as needed to count them, because the load generator may be
+    Responses are parsed only as far as needed to count them, because the load generator may be
     competing with the servers for CPU time.
     """
 
@@ -45,10 +45,13 @@ class Connection(ABC):
 
     @abstractmethod
     def receive(self, data: bytes, now: float) -> list[Sample]:
-        """Parse the responses in ``data`` into samples.  Raises UringError."""
+        """Parse the responses in ``data`` into samples.
+
+        Raises a UringError if the data makes the connection unusable, as a malformed response does.
+        """
 
     async def open(self, network: Network, headers: Mapping[str, str], timeout: float) -> None:
-        """Connect.  Raises UringError."""
+        """Connect to the endpoint, or raise a UringError."""
         self.stream = await network.connect(self.endpoint, self, timeout)
 
     def close(self) -> None:
@@ -78,7 +81,7 @@ class SendTimes:
             self._sent.append((now, count))
 
     def answered(self, outcome: Kind | UringError, count: int, now: float) -> list[Sample]:
-        """Remove the oldest ``count`` requests, and return their samples."""
+        """Mark the oldest ``count`` requests as answered, and return their latency samples."""
         samples: list[Sample] = []
         while count:
             if not self._sent:

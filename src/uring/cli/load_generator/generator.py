@@ -26,7 +26,7 @@ PERCENTILES = (50.0, 90.0, 99.0, 99.9)
 
 @define
 class Latencies:
-    """A latency histogram.  Rounding to three significant digits keeps its memory use low."""
+    """A latency histogram.  Latencies are rounded to three significant digits to save memory."""
 
     count: int = 0
     total: float = 0.0
@@ -73,8 +73,8 @@ class _Window:
 class Load:
     """One benchmark run: at most ``count`` requests, for at most ``seconds`` after the warm-up.
 
-    The run fails with the latest error once no request has succeeded for ``patience`` seconds.
-    With ``is_strict``, it fails on the first error.
+    The run fails with the latest error once no request has succeeded for ``patience`` seconds.  If
+    ``is_strict`` is true, the run fails on the first error.
     """
 
     runtime: Runtime
@@ -87,8 +87,10 @@ class Load:
     """The initial period, in seconds, during which responses are not counted."""
     is_strict: bool = False
     advance: Callable[[int], None] | None = None
-    """Called with the progress made since the last call, out of PROGRESS_STEPS for the
-    whole run."""
+    """A progress callback, called with the number of steps completed since its last call.
+
+    The whole run has PROGRESS_STEPS steps.
+    """
     latencies: dict[Kind, Latencies] = field(init=False)
     errors: Counter[str] = field(factory=Counter, init=False)
     """Error counts, by HTTP status for rejected requests and by exception class for other
@@ -116,7 +118,7 @@ class Load:
         return self.answered / self.took if self.took > 0 else 0.0
 
     async def run(self, clients: Sequence[Connect]) -> None:
-        """Send the requests, and wait for their responses.  Raises UringError."""
+        """Send the requests and wait for their responses.  If the run fails, raise its error."""
         self._served_at = self.runtime.seconds()
         self._begins_at = self._served_at + self.warm_up
         self._ends_at = self._begins_at + self.seconds
@@ -152,7 +154,10 @@ class Load:
             await self.runtime.sleep(PAUSE_SECONDS)
 
     async def _use(self, connection: Connection) -> bool:
-        """Keep the window full until the run ends; return False if the connection drops."""
+        """Keep ``self.window`` requests in flight on ``connection`` until the run ends.
+
+        Return False if the connection is lost before then.
+        """
         window = _Window(connection, Condition(self.runtime), self.runtime.seconds())
         connection.on_samples = partial(self._received, window)
         connection.on_lost = partial(self._lose, window)

@@ -15,7 +15,10 @@ from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.network import Network
 
 _READ, _WRITE = 1, 2
-"""All reads share one ``rid`` and all writes another, because each kind is answered in order."""
+"""The request IDs (``rid``) for reads and for writes.
+
+Requests need no unique IDs, because reads are answered in order, and so are writes.
+"""
 _KINDS: dict[int | None, Kind] = {_READ: "read", _WRITE: "write"}
 
 
@@ -35,7 +38,7 @@ _decode = msgspec.json.Decoder(_Reply).decode
 
 
 class _Socket(WebSocket):
-    """A WebSocket that lets its connection process all messages from one socket read together."""
+    """A WebSocket that passes raw data to its connection, which handles the messages in bulk."""
 
     def __init__(self, connection: WebSocketConnection, texts: list[bytes]) -> None:
         super().__init__(connection.runtime, texts.append, connection.connection_lost)

@@ -19,8 +19,7 @@ from uring.utils.inputs.files import read_secret
 
 POLL_SECONDS = 0.05
 START_SECONDS = 60.0
-"""The startup timeout.  A node normally starts in a second, but takes far longer on a
-busy machine."""
+"""The startup timeout.  It is generous, because nodes start slowly on a busy machine."""
 
 
 class PortTaken(Exception):
@@ -89,7 +88,7 @@ class Cluster:
         host: str = "127.0.0.1",
         reactor: Any = None,
     ) -> None:
-        """Configure the nodes without starting them.  ``options`` go on every command line."""
+        """Configure the nodes without starting them.  ``options`` are passed to every node."""
         self._reactor = reactor or default_reactor()
         self.host = host
         self.directory = Path(directory).absolute()
@@ -204,7 +203,10 @@ class _ConfiguredServer(UringServer):
 
 
 class SecureCluster(Cluster):
-    """A cluster with TLS and tokens, run from ``uring init``'s files.  Raises ValueError."""
+    """A cluster with TLS and tokens, run from the files that ``uring init`` writes.
+
+    The constructor raises ValueError if those files are invalid.
+    """
 
     scheme = "https://"
 

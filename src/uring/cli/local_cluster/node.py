@@ -11,15 +11,15 @@ import threading
 
 
 def _end_with_parent() -> None:
-    """Stop this process when stdin closes, which happens however the parent exits."""
+    """Stop this process when stdin closes, which happens even if the parent is killed."""
     while os.read(0, 1024):
         pass
     os.kill(os.getpid(), signal.SIGTERM)
 
 
 def main() -> None:
-    # Leave the terminal's process group, so that Ctrl-C reaches only the parent, which stops the
-    # nodes.
+    # Leave the terminal's process group, so that Ctrl-C reaches only the parent process.  The
+    # parent then stops the nodes.
     os.setpgrp()
     threading.Thread(target=_end_with_parent, daemon=True).start()
     from twisted.scripts.twistd import run

@@ -26,7 +26,10 @@ class NodeStopped(Exception):
 
 
 def default_reactor() -> Any:
-    """Return Twisted's global reactor.  It is imported lazily, because importing installs it."""
+    """Return Twisted's global reactor.
+
+    The import is lazy, because importing the reactor installs it as a side effect.
+    """
     from twisted.internet import reactor
 
     return reactor
@@ -52,7 +55,7 @@ class UringServer(ProcessProtocol):
     launcher: Sequence[str] = field(default=("-m", "uring.cli.local_cluster.node"), kw_only=True)
     """The Python interpreter arguments that launch ``twistd``."""
     on_exit: Callable[[UringServer, int | None], None] | None = field(default=None, kw_only=True)
-    """Called with the server and its exit code if the process exits without :meth:`stop`."""
+    """Called with the server and its exit code if the process exits unexpectedly."""
     _reactor: Any = field(factory=default_reactor, kw_only=True)
     transport: Any = field(default=None, init=False)
     _exit: Deferred[int | None] | None = field(default=None, init=False)
@@ -154,7 +157,8 @@ class UringServer(ProcessProtocol):
     def signal(self, name: str) -> None:
         """Send a signal ("KILL", "STOP", "CONT", "TERM"), unless the process has exited."""
         if self.running:
-            # The process still counts as running after it exits, until all its output is read.
+            # The process may already have exited: ``running`` stays true until all of its output
+            # has been read.
             with suppress(ProcessExitedAlready):
                 # Pass the signal's number, because Twisted recognizes only a few names.
                 self.transport.signalProcess(signal.Signals[f"SIG{name}"])

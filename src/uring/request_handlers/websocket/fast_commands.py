@@ -45,7 +45,7 @@ class _Put(_Get):
 
 
 class _Reply(Struct, gc=False):
-    """The fields needed to reply to a put.  The stored value is omitted to save memory."""
+    """The fields needed to reply to a put.  The put's value is omitted to save memory."""
 
     rid: int
     has_revision: bool

@@ -60,9 +60,9 @@ def follow(
     done.
     """
     if page is not None and [item.name for item in page.items] == [key]:
-        # The lock is uncontended, so watch only this client's key instead of the whole queue.  This
-        # usually avoids an expensive watch on etcd, because a watch on a lock holder's key is
-        # started only if the lock is held for a long time.
+        # The lock is uncontended, so watch only this client's key instead of the whole queue.
+        # Watches on etcd are expensive, and the etcd engine briefly delays a watch on a lock
+        # holder's key.  If the lock is released quickly, the watch is never sent.
         queue = FollowedQueue(engine, folder, key, page)
     elif folder in engine.followed_queues:
         queue = engine.followed_queues[folder]
@@ -176,9 +176,7 @@ class FollowedQueue(Sink):
 
     @property
     def full(self) -> bool:
-        """Always False.  No backpressure is needed, as a lock sends at most three short
-        messages.
-        """
+        """Always False: a lock sends at most three short messages and needs no backpressure."""
         return False
 
     def on_events(self, batch: Sequence[Notification]) -> bool:
