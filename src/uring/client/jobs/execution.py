@@ -207,8 +207,8 @@ class Execution:
         self.check()
         if self.run._loss is None:  # the deadline has not passed yet, or was extended
             self._set_timer(self._deadline, self._watch_deadline)
-            # Set a kill time for the witness, which can kill this process even while the event loop
-            # is blocked.
+            # Give the kill time to the witness, a helper process that can kill this process even
+            # while the event loop is blocked.
             if self._job.options.kills:
                 self._set_kill_time(self._deadline + GRACE_SECONDS + RECORD_SECONDS)
 
@@ -219,8 +219,8 @@ class Execution:
             return
         self._cancel_call = None
         stuck_at = self._deadline + GRACE_SECONDS
-        # The run was lost for a reason other than its time limit.  A stuck job must be killed
-        # before the lease can expire and another process starts the run.
+        # If the run was lost for a reason other than its time limit, kill a stuck job before the
+        # lease can expire and another process starts the run.
         if self._job.options.kills and not self._is_overdue:
             stuck_at = self._runtime.seconds() + self._lease.ttl * MARGIN / 2
         self._set_timer(stuck_at, self._on_stuck)

@@ -1,4 +1,7 @@
-"""One worker's view of the timers and the slots of one concurrency key."""
+"""One worker's cache of a concurrency key's waiting timers and occupied slots.
+
+Each running timer occupies one of its key's numbered *slots*, which enforces ``per_key``.
+"""
 
 from __future__ import annotations
 
@@ -14,19 +17,19 @@ from uring.client.jobs.timers.due_queue import Due
 class Backlog:
     key: str
     known: dict[str, Due] = field(factory=dict)
-    """The key's first entries, by their keys in the index."""
+    """The cached index entries of this concurrency key's earliest timers, by index key."""
     last: str | None = None
-    """If set, the entries after this one were left out, and must be read when they are needed."""
+    """The index key after which entries are not cached and must be read later, or None."""
     complete_until: int = 0
-    """No entry before this time is missing, even if the scan by time has not come that far."""
+    """Entries due before this time have been read, even if the scan by time is still behind."""
     slots: set[int] = field(factory=set)
-    """The slots that are taken in the cluster."""
+    """The numbers of the concurrency slots that running timers occupy, in all workers."""
     taken: dict[str, int] = field(factory=dict)
-    """The entries that this worker is claiming, and the slots that it has chosen for them."""
+    """Maps each index entry that this worker is claiming to the slot chosen for it."""
     turn: int | None = None
-    """The round in which the key may start its next timer; see ``keyed_queue.py``."""
+    """The round in which this concurrency key may start its next timer; see ``keyed_queue.py``."""
     _waiting: list[str] = field(factory=list, init=False)
-    """The sorted keys of the other known entries."""
+    """The sorted index keys of the cached entries that this worker is not claiming."""
 
     @property
     def first(self) -> Due | None:
@@ -54,7 +57,7 @@ class Backlog:
             del self._waiting[bisect_left(self._waiting, key)]
 
     def keep_until(self, last: str) -> None:
-        """Forget the entries after ``last``, apart from those that are being claimed."""
+        """Drop the cached entries after the index key ``last``, except those being claimed."""
         while self._waiting and self._waiting[-1] > last:
             del self.known[self._waiting.pop()]
         self.last = last
@@ -67,7 +70,10 @@ class Backlog:
         return len(self._waiting) < size
 
     def take(self) -> Due:
-        """Return the first entry with a free slot.  Both stay reserved until the entry is gone."""
+        """Reserve the earliest waiting entry and a free slot, and return the entry with that slot.
+
+        Both stay reserved until the entry is removed or put back.
+        """
         slot = self.free_slot()
         key = self._waiting.pop(0)
         self.taken[key] = slot

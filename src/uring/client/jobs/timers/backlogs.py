@@ -1,13 +1,17 @@
-"""Follows the indexes of keyed timers, and keeps a Backlog for each key that has work.
+"""Caches the timers that have a concurrency key, in one Backlog for each key that has work.
+
+These timers have two indexes.  The *index by time* is ordered by 10-second period and then by
+concurrency key.  The *index by key* is ordered by concurrency key and then by time.
 
 A scan of the index by time finds the keys whose timers are due soon, and a watch reports all later
-changes.  Timers in the distant future take no memory.  Of a large backlog, only the first timers
-are kept: the scan skips the rest, which is read from the index by key as the backlog shrinks.
+changes.  Timers in the distant future take no memory.  If a key has a large backlog, only its first
+timers are cached.  The scan skips the rest, which are read from the index by key as the backlog
+shrinks.
 
-That scan must still visit each period of a backlog, and one that has grown for hours has thousands.
-So while it is behind, a second scan goes through the index by key, where a backlog of any age is
-skipped in one step.  That one must visit the keys with only future timers instead.  The worker has
-caught up as soon as either scan has ended.
+The scan by time must still visit each period of a backlog, and a backlog that has grown for hours
+spans thousands of periods.  So while that scan is behind, a second scan reads the index by key.
+The second scan skips a backlog of any age in one step, but has to visit keys that have only future
+timers.  The worker has caught up as soon as either scan finishes.
 """
 
 from __future__ import annotations
@@ -41,13 +45,13 @@ SCAN_PAGE = 500
 KEY_PAGE = 32
 """How many timers of one key are read at a time.  A worker caches up to twice as many."""
 READS_MAX = 16
-"""How many keys are read concurrently."""
+"""The maximum number of concurrency keys whose backlogs are read at the same time."""
 LOOKAHEAD_MS = 2000
-"""How long before its start a period is scanned."""
+"""How many milliseconds before its start a period of the index by time is scanned."""
 
 
 class _Event(NamedTuple):
-    """The latest change of an entry.  ``value`` is None for a deletion."""
+    """The latest change to an index entry.  ``value`` is None if the entry was deleted."""
 
     position: Position
     value: Value | None
@@ -55,15 +59,18 @@ class _Event(NamedTuple):
 
 
 class _KeyScan(NamedTuple):
-    """The progress of a scan of the index by key, which finds all timers before ``horizon``."""
+    """The progress of a scan of the index by key, which covers timers due before ``horizon``."""
 
     horizon: int
     cursor: str | None = None
 
 
 class Backlogs:
-    """``on_change`` is called for a changed backlog, and with True if another worker has started
-    one of its timers.  ``on_news`` is called once the changes of a transaction or read are applied.
+    """The Backlog of each concurrency key, kept up to date by index scans and a watch.
+
+    ``on_change(backlog, has_started)`` is called for each changed backlog.  ``has_started`` is True
+    if another worker has started one of the backlog's timers.  ``on_news()`` is called after all
+    changes from one transaction or read have been applied.
     """
 
     def __init__(
@@ -77,7 +84,7 @@ class Backlogs:
     ) -> None:
         self.by_key: dict[str, Backlog] = {}
         self.is_behind = True
-        """Whether the scan may still find keys with due timers."""
+        """Whether the index scan is still catching up, and so may find more due timers."""
         self._context = context
         self._runtime = context.runtime
         self._session = session
@@ -87,9 +94,9 @@ class Backlogs:
         self._on_news = on_news
         self._revision = 0
         self._horizon = 0
-        """The start of the first period whose timers are too far away to be kept."""
+        """The time from which timers are too far in the future to cache; a period boundary."""
         self._scanned = 0
-        """The start of the first period that has timers which the scan has not seen."""
+        """The start of the earliest index period that may contain timers not yet scanned."""
         self._cursor: str | None = None
         self._key_scan: _KeyScan | None = None
         self._touched: dict[Backlog, bool] = {}
@@ -98,7 +105,7 @@ class Backlogs:
         self._changed = Condition(self._runtime)
 
     def first_of(self, backlog: Backlog) -> Due | None:
-        """Return the key's next timer, or None if it has none, or may have an earlier one."""
+        """Return the backlog's next timer, or None if it is empty or may lack an earlier timer."""
         due = backlog.first
         return due if due is not None and due.time < self._complete_until(backlog) else None
 
@@ -106,7 +113,11 @@ class Backlogs:
         return max(self._scanned, backlog.complete_until)
 
     def correct(self, due: Due, slot: Item | None) -> None:
-        """Catch up after a lost claim, because the watch is lagging behind."""
+        """Make a key's backlog be read again after the claim of ``due`` has failed.
+
+        The conflict shows that the watch is lagging.  ``slot`` is the slot's key as the claim found
+        it.
+        """
         backlog = self.by_key.get(str(due.concurrency_key))
         if backlog is None or not backlog.has(due):
             return
@@ -117,7 +128,7 @@ class Backlogs:
         self.review(backlog)
 
     def review(self, backlog: Backlog, has_started: bool = False) -> None:
-        """Read more of a changed backlog if necessary, or forget it if it is idle."""
+        """Report a changed backlog.  Forget it if it is idle, or read more entries if needed."""
         if backlog.is_idle and not self.is_behind:
             self.by_key.pop(backlog.key, None)
         self._on_change(backlog, has_started)
@@ -181,21 +192,27 @@ class Backlogs:
             if page.cursor is None:
                 break
             page = await calls.page(self._index.slot, page.cursor, 1000)
-        self._touched.clear()  # these runs have started before this worker's first round
+        self._touched.clear()  # runs that were already in progress do not count in any round
 
     async def _watch(self) -> None:
         transaction: list[Change] = []
         async with watch(self._context, "kv", self._index.prefix, self._revision + 1) as changes:
             async for news in changes:
                 if not isinstance(news, Change):
-                    return  # the history is gone, and a snapshot would have all timers
+                    # The change history was compacted.  Start over instead of loading the watch's
+                    # snapshot, which would contain every timer.
+                    return
                 transaction.append(news)
                 if changes.next != news.revision:
                     self._apply(transaction, news.revision)
                     transaction = []
 
     def _apply(self, transaction: Sequence[Change], revision: int) -> None:
-        """Apply the slots first, which tell this worker's claims from those of others."""
+        """Apply the changes that the watch has reported for one transaction.
+
+        Slot changes are applied before index entries.  Removing an entry forgets which slot this
+        worker chose for it, so our own claim would then look like another worker's.
+        """
         self._revision = revision
         self._move_horizon()
         entries: dict[str, Value | None] = {}
@@ -220,7 +237,7 @@ class Backlogs:
             self.wake()
 
     def _change_slot(self, key: str, is_taken: bool) -> None:
-        with suppress(InvalidValue):  # somebody has stored something else
+        with suppress(InvalidValue):  # ignore a malformed key
             concurrency_key, number = self._index.parse_slot(key)
             backlog = self._touch(concurrency_key)
             if is_taken:
@@ -240,7 +257,7 @@ class Backlogs:
         backlog = self.by_key.get(concurrency_key)
         known = backlog.known.get(key) if backlog else None
         if known is not None:
-            if known.revision >= event.revision:  # a read was ahead of the watch
+            if known.revision >= event.revision:  # a read has already seen this change
                 return
             self._touch(concurrency_key).remove(key)
         if event.value is None:
@@ -257,7 +274,7 @@ class Backlogs:
     # -- the reads -------------------------------------------------------------------------------
 
     def _move_horizon(self) -> int:
-        """Return the current time."""
+        """Extend the horizon to cover the timers that are due soon, and return the current time."""
         now = self._session.clock.now_ms()
         soon = now + LOOKAHEAD_MS
         self._horizon = max(self._horizon, soon - soon % PERIOD_MS + PERIOD_MS)
@@ -270,7 +287,7 @@ class Backlogs:
             if self._scanned < self._horizon or self._unread:
                 try:
                     await self._read()
-                except UringError:  # if it is refused, so is the watch, which reports that
+                except UringError:  # retry; the watch gets any permanent error too, and reports it
                     await self._runtime.sleep(RETRY_SECONDS)
             else:
                 delay = (self._scanned - LOOKAHEAD_MS - now) / 1000
@@ -284,7 +301,11 @@ class Backlogs:
             self._publish()
 
     async def _read(self) -> None:
-        """Read the next page of the scans and of some keys, and then repeat the watch's changes."""
+        """Read the next page of each active scan, and of some backlogs that need more entries.
+
+        Changes that the watch reports during the reads are applied again afterwards, because the
+        pages may be older than those changes.
+        """
         backlogs = list(islice(self._unread, READS_MAX))
         for backlog in backlogs:
             del self._unread[backlog]
@@ -324,11 +345,15 @@ class Backlogs:
         if self.by_key.get(backlog.key) is not backlog:
             return
         self._touch(backlog.key)
-        if backlog.last == last:  # or the page does not continue what is known now
+        # Discard the page if the cached range changed during the read, since it could leave a gap.
+        if backlog.last == last:
             self._add_entries(backlog, page.items, has_more=page.cursor is not None)
 
     def _add_entries(self, backlog: Backlog, items: Sequence[Item], has_more: bool) -> None:
-        """Add entries of the index by key that leave no gap after the known ones."""
+        """Add ``items``, read from the index by key, to ``backlog``.
+
+        The items must follow the backlog's cached entries without a gap.
+        """
         if has_more and items[-1].key < self._index.due_before(backlog.key, self._horizon):
             backlog.keep_until(items[-1].key)
         else:
@@ -343,7 +368,11 @@ class Backlogs:
         return partial(self._add_key_scan_page, scan, page)
 
     def _add_key_scan_page(self, scan: _KeyScan, page: Page) -> None:
-        """The next page begins with a new key, so each page has the first timers of its keys."""
+        """Cache the first timers of each concurrency key in a page of the index by key.
+
+        If the page ends within a key's timers, the cursor skips the rest of them.  Each page
+        therefore starts with the earliest timer of a new key.
+        """
         cursor = page.cursor
         start = 0
         while start < len(page.items):

@@ -84,18 +84,19 @@ class TimerChange:
         new = self.record
         if old is None or new is None or self.overwrites(old):
             return new
-        # The claim can also belong to an earlier timer, whose run this one is waiting for.
+        # The claim may belong to an earlier timer of the same name, which ``old`` has replaced.
         is_running = claim is not None and claim.id == old.id
         if new.id == old.id or not self._replaces(old, is_running):
             return old
         if not new.continues(old):
             return new
         kept = old.with_options_of(new)
-        if replace(kept, trace=old.trace) == old:  # a new trace alone is not worth a write
+        if replace(kept, trace=old.trace) == old:  # skip the write if only the trace differs
             return old
         if claim is None or claim.merges or not is_running:
             return kept
-        # A worker of 0.4 would overwrite the change, so replace the timer from its next due time.
+        # A worker of release 0.4 is running the timer, and would overwrite an update when it
+        # finishes.  So store a new timer instead, which starts at the next due time.
         with suppress(InvalidValue):
             following = old.timetable.after(old.begin(claim.started).due)
             return replace(new, due=following, start=following)
@@ -125,12 +126,12 @@ class TimerTrigger(TimerRetry):
 
 class Changed(NamedTuple):
     is_applied: bool
-    """False if the conditions of the change did not hold."""
+    """Whether the change was applied.  False if its ``conditions`` did not hold."""
     existed: bool
     before: Record | None
     stored: Record | None
     revision: int = 0
-    """The revision of the transaction, if one has succeeded."""
+    """The revision of the transaction that applied the change, or 0 if there was none."""
 
 
 async def change_timers(
@@ -148,7 +149,8 @@ async def change_timers(
     already have been applied.
 
     If ``expects_new`` is True, the first attempt does not read back the timers that already exist.
-    That makes the request a third smaller.  ``on_done`` gets each name whose result is known.
+    That makes the request a third smaller.  ``on_done`` is called with the name of each timer whose
+    result is known, even if an error is raised.
     """
     pending = [_Pending(keys, each, now) for each in changes]
     try:
@@ -169,7 +171,8 @@ async def _apply(calls: KeyCalls, queue: deque[_Pending], expects_new: bool) -> 
             try:
                 await _send(next(tries), batch, with_reads=not expects_new)
             except DiskFull:
-                # A cancellation only deletes keys, apart from its entry in the history.
+                # A full cluster still accepts deletes.  A cancellation stores only its history
+                # entry, so retry the batch without recording history.
                 if not any(each.keep and each.change.is_cancellation for each in batch):
                     raise
                 for each in batch:
@@ -188,7 +191,8 @@ async def change_in_bulk(
 ) -> None:
     """Like :func:`change_timers`, but send several batches concurrently, in no fixed order.
 
-    A UringError has the attribute ``unconfirmed``; see :func:`name_unconfirmed`.
+    If UringError is raised, its ``unconfirmed`` attribute lists the timers that may not have been
+    changed.
     """
     runtime = calls._transport._runtime
     expects_new = len(changes) > BULK_BATCH
@@ -212,7 +216,11 @@ async def change_in_bulk(
 
 
 def name_unconfirmed(error: UringError, names: list[str]) -> None:
-    """Tell the caller which timers to set again, since a finished timer would run a second time."""
+    """Add to ``error`` the ``names`` of the timers that may not have been set.
+
+    The caller should retry only these timers.  Any other timer may have finished already, and
+    setting it again would run it twice.
+    """
     error.unconfirmed = names
     shown = ", ".join(repr(each)[:100] for each in names[:3]) + (", ..." if names[3:] else "")
     error.args = (f"{error}; {len(names)} timers may not be set ({shown}); see error.unconfirmed",)
@@ -220,7 +228,7 @@ def name_unconfirmed(error: UringError, names: list[str]) -> None:
 
 @define(eq=False)
 class _Pending:
-    """A change, with the keys of its timer as far as they are known."""
+    """A TimerChange that is being applied, with the last known state of the timer's keys."""
 
     keys: Keys
     change: TimerChange
@@ -235,17 +243,21 @@ class _Pending:
     comparisons: list[dict[str, Any]] = field(factory=list)
     writes: list[dict[str, Any]] = field(factory=list)
     characters: int = 0
-    """The approximate size of the planned try."""
+    """The approximate number of characters that the planned writes add to a request."""
     is_blind: bool = False
     _planned: Changed = field(init=False)
 
     @property
     def is_contended(self) -> bool:
-        """Whether the timer keeps changing.  It then goes last and alone, and blocks no other."""
+        """Whether other processes keep changing this timer.
+
+        The change is then sent last and in its own transaction, so that its conflicts do not make
+        other changes fail.
+        """
         return self.conflicts >= CONFLICTS_MAX
 
     def plan(self) -> None:
-        """Prepare the next try, or set the result if there is nothing to write."""
+        """Plan the next transaction, or set ``result`` if there is nothing to write."""
         keys = self.keys
         change = self.change
         name = change.name
@@ -268,7 +280,7 @@ class _Pending:
         if change.is_cancellation:
             changes = {**changes, **self._record_cancellation(old)}
         self.characters = sum(map(len, filter(None, changes.values())))
-        self.characters += 6 * len(name.encode())  # in keys
+        self.characters += 6 * len(name.encode())  # allow for the timer's name in several keys
         for each in change.also:
             self.characters += len(each["Put"]["store"]) if "Put" in each else 0
         self.writes = [*as_operations(changes), *change.also]
@@ -276,7 +288,11 @@ class _Pending:
             self.result = self._planned
 
     def _record_cancellation(self, old: Record | None) -> dict[str, str | None]:
-        """Return the changes to the history.  The comparison also makes a failure read its key."""
+        """Return the writes that add this cancellation to the timer's history.
+
+        Unless the write is blind, this also adds a comparison on the history key.  A failed
+        transaction reads all compared keys, so the retry knows the current history.
+        """
         name = self.change.name
         history = self.history
         if not self.is_blind:
@@ -289,7 +305,7 @@ class _Pending:
         self.result = Changed(True, planned.existed, planned.before, planned.stored, revision)
 
     def learn(self, found: Mapping[str, Item]) -> None:
-        """Take the keys that a failed transaction has read."""
+        """Update the known state from the keys that a failed transaction has read back."""
         name = self.change.name
         if not self.is_blind:
             known = self.timer, self.claim
@@ -345,7 +361,10 @@ def _by_key(items: Iterable[Item | None]) -> dict[str, Item]:
 
 
 async def _clean_index(calls: KeyCalls, pending: _Pending, overwritten: Item | None) -> None:
-    """If this fails, a worker deletes the key when it finds it out of date."""
+    """Delete the index entries of a timer that was overwritten without being read first.
+
+    Errors are ignored, because a worker also deletes a stale entry when it finds one.
+    """
     if (old := Record.of(overwritten)) is not None:
         entries = pending.keys.entries(pending.change.name, old)
         are_stale = [compare(key, "value", value) for key, value in entries.items()]

@@ -23,7 +23,10 @@ from uring.core.recipes.timers import ClaimInfo
 
 
 class Claim(Step):
-    """Replaces the timer's entry in the index with a claim.  It takes a place in the worker."""
+    """The step that replaces a due timer's index entry with a claim, and then starts the job.
+
+    A Claim counts towards the worker's concurrency limit from the moment it is created.
+    """
 
     shared_conditions = SHARED_CONDITIONS
 
@@ -55,7 +58,9 @@ class Claim(Step):
             self.reads = (timer, keys.history + self.name) if state.keep else (timer,)
             conditions = [
                 compare(due.key, "revision", due.revision),
-                state.registration_check,  # nobody looks for the claims of a former worker
+                # The worker must still be registered.  Orphan recovery runs when a worker
+                # disappears, so it would miss a claim that is stored after that.
+                state.registration_check,
                 compare(self._key, "revision", 0),
                 state.pause.check,
             ]
@@ -78,7 +83,8 @@ class Claim(Step):
         state = self._state
         is_still_due, registration_check = self.conditions[:2]
         claim = found.get(self._key)
-        if claim is not None and claim.value == self._value:  # the reply to the claim was lost
+        # If the claim has our value, an earlier try succeeded but its reply was lost.
+        if claim is not None and claim.value == self._value:
             history = found.get(state.keys.history + self.name)
             self._start(claim.revision, found.get(self.reads[0]), history)
         elif not all_hold([registration_check], found):
@@ -94,15 +100,15 @@ class Claim(Step):
         return False
 
     def on_end(self) -> None:
-        """Undo the preparations if the claim was not won.  Otherwise, its release does that."""
+        """If the claim was not won, undo its reservations.  Otherwise, the release step does so."""
         if not self._is_won:
             state = self._state
-            state.selection.put_back(self._due)  # unless it was lost to another worker
+            state.selection.put_back(self._due)  # no effect if another worker won the timer
             state.busy -= 1
             state.job.isolation.release(self._due.entry.crashes)
 
     def _start(self, token: int, timer: Item | None, history: Item | None) -> None:
-        """Start the job.  Its execution passes the result straight to the release."""
+        """Start the job for a claim that was won.  The job's result goes to a release step."""
         state = self._state
         info = self._info
         lease = self._lease
@@ -116,7 +122,8 @@ class Claim(Step):
             or record.concurrency_key != info.concurrency_key
             or not is_known_zone(record.timetable.zone)
         ):
-            release.queue()  # this corrects the index
+            # The index entry was stale; the release corrects it without running the job.
+            release.queue()
             return
         try:
             begun = record.begin(info.started)
@@ -144,7 +151,10 @@ class Claim(Step):
 
 
 class _RedundantEntry(Step):
-    """Deletes an index entry of a running timer, whose release will write the right one."""
+    """Deletes an index entry that points to a running timer.
+
+    The entry is not needed, because releasing the timer's claim writes the correct entry.
+    """
 
     def __init__(self, state: WorkerState, due: Due, claim: Item) -> None:
         self.name = due.name
@@ -160,7 +170,9 @@ class _RedundantEntry(Step):
         return True
 
     def on_conflict(self, found: Found) -> bool:
-        if all_hold(self.conditions[:1], found):  # the run has ended meanwhile
+        # If the entry is unchanged, the conflict means that the run has ended.  Make the entry
+        # available for claiming again.
+        if all_hold(self.conditions[:1], found):
             self._selection.restore(self._due)
         return False
 

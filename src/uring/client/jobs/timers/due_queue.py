@@ -1,4 +1,8 @@
-"""Tracks the timers without a key that are due next, and decides the order of their claims."""
+"""Caches the next due timers that have no concurrency key, and chooses which one to claim.
+
+Workers divide these timers into *shares* by a hash of their names, and each worker prefers its own
+share.  A worker is *full* if it has no capacity for another job.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +30,10 @@ if TYPE_CHECKING:
 PAGE = 500
 """How many index keys are read per request.  A worker caches up to twice as many."""
 STAND_IN_MS = 100
-"""How long a stand-in waits for a worker that has a free place to claim its own timer."""
+"""How many milliseconds a worker with spare capacity has to claim its own due timer before the next
+worker may claim it."""
 STALLED_MS = 1000
-"""A share in which nobody has claimed a due timer for this long is open to all workers."""
+"""If nobody claims a due timer from a worker's share for this long, any worker may claim them."""
 STEP_BACK_MS_MAX = 2000
 
 
@@ -42,11 +47,11 @@ class Due(NamedTuple):
     entry: Entry
     concurrency_key: str | None = None
     slot: int = 0
-    """The slot that the worker has chosen for a timer with a key."""
+    """The concurrency slot that the worker has chosen, if the timer has a concurrency key."""
 
 
 class ZoneCheck:
-    """Leaves the timers in time zones that this process does not know to other workers."""
+    """Filters out timers whose time zone this process does not know, so other workers run them."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._log = runtime.log
@@ -68,20 +73,23 @@ class ZoneCheck:
 
 
 def step_back_until(asked: int, now: int) -> int:
-    """Return until when a worker leaves other shares alone, after a conflict in one of them."""
+    """Return the time until which a worker avoids other workers' timers after a conflict.
+
+    ``asked`` is the time at which the failed claim was sent, so the pause lasts four round trips.
+    """
     return now + min(4 * (now - asked), STEP_BACK_MS_MAX)
 
 
 @define(eq=False)
 class _Share:
-    """The timers that one worker prefers, by the hash of their names."""
+    """The timers that one worker is preferred for, based on a hash of their names."""
 
     keys: list[str] = field(factory=list)
-    """The sorted keys of the entries that this worker has not taken."""
+    """The sorted index keys in this share, except those that the local worker is claiming."""
     is_full: bool = False
-    """Whether its worker has no free place."""
+    """Whether the worker that owns this share has no capacity for another job."""
     moved_at: int | None = None
-    """When another process last removed an entry; None if that has just happened."""
+    """When another process last removed an entry.  None means just now; ``take`` sets the time."""
 
 
 class DueQueue:
@@ -95,18 +103,19 @@ class DueQueue:
         self, context: Context, keys: Keys, zones: ZoneCheck, on_news: Callable[[], None]
     ) -> None:
         self.next_turn: int | None = None
-        """If :meth:`take` has returned None, the time at which it may return a timer."""
+        """After :meth:`take` has returned None, the time to call it again, if that is known."""
         self._context = context
         self._runtime = context.runtime
         self._keys = keys
         self._on_news = on_news
         self._known: dict[str, Due] = {}
         self._crashed: set[str] = set()
-        """The known keys of timers that keep crashing.  These start one at a time, so they must
-        not count towards the window, or they would hide the timers behind them."""
+        """The cached index keys of timers that keep crashing.  Such timers start one at a time, so
+        they do not count towards the cache size.  Otherwise, they could fill the cache and hide
+        later timers."""
         self._zones = zones
         self._last: str | None = ""
-        """All keys up to this one are known; None if all keys are."""
+        """The index key up to which the cache is complete, or None if it has the whole index."""
         self._cursor: str | None = None
         self._during_read: list[Change] | None = None
         self._shares = [_Share()]
@@ -119,15 +128,18 @@ class DueQueue:
     def take(self, now: int) -> Due | None:
         """Return the timer to claim next.  Pass it to :meth:`put_back` or :meth:`forget` later.
 
-        This is the oldest due timer of the worker's own share and of the stalled ones.  If there is
-        none, the worker stands in for those before it, up to the first that has a free place.
+        The oldest due timer in this worker's own share or in a stalled share comes first.  If there
+        is none, this worker helps the workers that precede it in rank order, going back as far as
+        the first one that has spare capacity.
         """
         self.next_turn = None
         oldest = self._shares[self._rank].keys
         if not oldest or not self._has_come(self._known[oldest[0]].time, now):
             oldest = []
         spare: tuple[list[str], int] | None = None
-        closer = 0  # the workers with a free place that are between a share's owner and this one
+        # The number of workers with spare capacity between the share's owner and this worker.  They
+        # get to help the owner first.
+        closer = 0
         for distance in range(1, len(self._shares)):
             share = self._shares[self._rank - distance]
             if share.keys:
@@ -148,14 +160,17 @@ class DueQueue:
         )
 
     def _spare_entry(self, share: _Share, now: int) -> tuple[list[str], int] | None:
-        """Choose a timer that the share's worker is not about to claim."""
+        """Choose a due timer from another worker's share that its owner is not about to claim.
+
+        Returns the share's list of keys and a position in it, or None if it is too early to help.
+        """
         delay = 0 if share.is_full else STAND_IN_MS
         first = self._known[share.keys[0]].time
         if not self._has_come(max(first + delay, self._stepped_back), now):
             return None
         if now - (share.moved_at or now) >= STALLED_MS:
             return share.keys, 0
-        # Its worker is busy with the oldest ones.
+        # The owner is claiming the oldest timers, so take the newest eligible one.
         return share.keys, bisect(share.keys, self._keys.due_before(now - delay + 1)) - 1
 
     def _has_come(self, time: int, now: int) -> bool:
@@ -174,22 +189,22 @@ class DueQueue:
             self._remove(due.key)
 
     def lose(self, due: Due, asked: int, now: int) -> None:
-        """Forget a timer whose claim, sent at the time ``asked``, has met a conflict.
+        """Forget a timer whose claim failed with a conflict.  The claim was sent at time ``asked``.
 
-        If it belongs to another worker's share, that worker is probably just running late, so this
-        one leaves other shares alone for a few round trips.
+        If the timer is in another worker's share, that worker is probably just running late.  This
+        worker then avoids other workers' shares for a few round trips.
         """
         self.forget(due)
         if self._share_of(due.name) is not self._shares[self._rank] and now > self._stepped_back:
             self._stepped_back = step_back_until(asked, now)
 
     def restore(self, due: Due) -> None:
-        """Undo :meth:`lose` for an entry that still exists."""
+        """Undo :meth:`lose`, for an index entry that turned out to still exist."""
         if due.key not in self._known and (self._last is None or due.key <= self._last):
             self._insert(due)
 
     def share(self, rank: int, are_full: Sequence[bool]) -> None:
-        """Say which worker this is, and for each worker whether it has no free place."""
+        """Set this worker's ``rank`` among all workers, and which workers are at full capacity."""
         self._rank = rank
         if len(are_full) != len(self._shares):
             waiting = sorted(key for share in self._shares for key in share.keys)
@@ -200,7 +215,7 @@ class DueQueue:
             share.is_full = is_full
 
     def _share_of(self, name: str) -> _Share:
-        """Workers of all releases divide the timers by this rule."""
+        """Return the share of the timer ``name``.  All releases must use the same hash."""
         if len(self._shares) == 1:
             return self._shares[0]
         return self._shares[crc32(name.encode(errors="replace")) % len(self._shares)]
@@ -221,7 +236,9 @@ class DueQueue:
                 async with watch(self._context, "kv", self._keys.due, start) as changes:
                     async for news in changes:
                         if not isinstance(news, Change):
-                            break  # the history is gone, and a snapshot would have all timers
+                            # The change history was compacted.  Start over instead of loading the
+                            # watch's snapshot, which would contain every timer.
+                            break
                         if self._during_read is not None:
                             self._during_read.append(news)
                         self._apply(news)
@@ -235,7 +252,7 @@ class DueQueue:
             await self._changed.until(self._needs_more)
             try:
                 await self._read()
-            except UringError:  # the watch is refused as well, and reports it
+            except UringError:  # retry; the watch gets the same error, and reports it
                 await self._runtime.sleep(RETRY_SECONDS)
 
     @property
@@ -246,7 +263,7 @@ class DueQueue:
         return self._last is not None and self._size < PAGE
 
     async def _read(self) -> int:
-        """Add the next page, and return its revision."""
+        """Read the next page of the index into the cache, and return the page's revision."""
         while True:
             changes = self._during_read = []
             try:
@@ -293,7 +310,7 @@ class DueQueue:
             return
         try:
             time, name = self._keys.parse_due(key)
-        except InvalidValue:  # somebody has stored something else
+        except InvalidValue:  # ignore a malformed key
             return
         self._insert(Due(key, revision, time, name, entry))
 
@@ -309,7 +326,7 @@ class DueQueue:
         self._crashed.discard(key)
         share = self._share_of(due.name)
         place = bisect(share.keys, key)
-        if place and share.keys[place - 1] == key:  # otherwise, this worker has taken it
+        if place and share.keys[place - 1] == key:  # absent if this worker is claiming the timer
             del share.keys[place - 1]
             share.moved_at = None
         if self._needs_more():
@@ -320,7 +337,7 @@ class DueQueue:
             self._keep_until(sorted(self._known.keys() - self._crashed)[PAGE - 1])
 
     def _keep_until(self, last: str) -> None:
-        """Forget the entries after ``last``.  The next read then begins at the first key."""
+        """Drop the cached entries after ``last``.  The next read restarts at the index's start."""
         self._known = {key: due for key, due in self._known.items() if key <= last}
         self._crashed &= self._known.keys()
         for share in self._shares:

@@ -23,35 +23,39 @@ from uring.errors import DiskFull, UringError
 Operations: TypeAlias = Sequence[dict[str, Any]]
 Found: TypeAlias = dict[str, Item]
 SHARED_CONDITIONS = 2
-"""All claims compare the worker's lease and the pause, and a transaction has each only once."""
+"""The number of conditions that all claims have in common: the worker is registered, and the timer
+set is not paused.  A transaction includes each of them only once."""
 
 
 class Step:
     name: str
-    """The timer that it changes.  A transaction has one step for each."""
+    """The name of the timer to change.  A transaction has at most one step per timer."""
     conditions: Operations = ()
     operations: Operations = ()
     shared_conditions = 0
     characters = 0
-    """The length of the values that it stores."""
+    """The total length of the values that this step stores."""
     reads: Sequence[str] = ()
-    """The keys that :meth:`on_conflict` needs, besides those of the conditions."""
+    """The keys to read for :meth:`on_conflict`, in addition to the keys in ``conditions``."""
     can_wait = False
-    """Whether no job is waiting for it, so that it may wait a moment to share a transaction."""
+    """If True, no job depends on this step, so it can be delayed briefly to share a transaction."""
 
     @abstractmethod
     def plan(self) -> bool:
         """Set the conditions and operations, or return False if there is nothing left to do."""
 
     def on_success(self, revision: int, results: Sequence[Any]) -> None:
-        """``results`` has the JSON of each operation's key, as it was before the operation."""
+        """Called after the step was applied.
+
+        For each operation, ``results`` has the key's JSON item from before that operation.
+        """
 
     def on_conflict(self, found: Found) -> bool:
         """Handle the failure of a condition, and return whether to try again."""
         return False
 
     def on_full_cluster(self) -> None:
-        """Store as little as possible from now on."""
+        """Called when the cluster is out of space, so that the step stores as little as it can."""
 
     def on_end(self) -> None:
         """Called once, whether the step has succeeded or not."""
@@ -62,7 +66,10 @@ def all_hold(conditions: Operations, found: Found) -> bool:
 
 
 class Exchange:
-    """``on_news`` is called when a step is added, and after each :meth:`send`."""
+    """The queue of a worker's pending steps, which it sends in batched transactions.
+
+    ``on_news`` is called when a step is added, and after each :meth:`send`.
+    """
 
     def __init__(self, session: JobSession, on_news: Callable[[], None]) -> None:
         self.pending: dict[Step, None] = {}
@@ -83,7 +90,7 @@ class Exchange:
             self._end(next(iter(self.pending)))
 
     def _end(self, step: Step) -> None:
-        if step in self.pending:  # unless the session was closed meanwhile
+        if step in self.pending:  # closing the session may have ended the step already
             del self.pending[step]
             step.on_end()
 
@@ -111,7 +118,8 @@ class Exchange:
             self._session.no_space.report(f"cannot start or record runs: {error}")
             for step in self.pending:
                 step.on_full_cluster()
-            await self._send(self._next_batch(may_store=False))  # deletes still work
+            # Send the steps that only delete keys, which a full cluster still accepts.
+            await self._send(self._next_batch(may_store=False))
             raise
 
     def _next_batch(self, may_store: bool) -> list[Step]:
@@ -145,7 +153,7 @@ class Exchange:
         except UringError as error:
             if is_transient(error) or len(batch) == 1:
                 raise
-            for step in batch:  # the refusal may be due to their sum
+            for step in batch:  # send each step alone, in case the batch as a whole was the problem
                 await self._send([step])
             return
         with parsing(done, "the result of a transaction"):
@@ -167,7 +175,11 @@ class Exchange:
             start = end
 
     async def _resolve_conflicts(self, batch: Sequence[Step], conditions: Operations) -> None:
-        """Conflicts are rare, so these reads are not in a branch, which all nodes would check."""
+        """Read the keys of a failed transaction, and notify each step whose own conditions failed.
+
+        The transaction's else branch could read those keys, but every node would have to validate
+        that branch each time, and conflicts are rare.
+        """
         keys = [key_from_json(each["key"]) for each in conditions]
         keys += [key for step in batch for key in step.reads]
         read = await self._calls.txn(then=[get_op(key) for key in keys], repeatable=True)

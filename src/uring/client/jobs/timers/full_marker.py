@@ -1,4 +1,4 @@
-"""The key by which a worker tells the others that it has no free place."""
+"""The marker key by which a worker tells other workers that it cannot start more jobs."""
 
 from __future__ import annotations
 
@@ -10,14 +10,15 @@ from uring.client.jobs.timers.state import WorkerState
 from uring.client.transactions import delete_op, put_op
 
 REFUSED_SECONDS = 30.0
-"""How long the worker does without the key after a full cluster has refused it."""
+"""How long a worker stops trying to store its marker key after the cluster ran out of space."""
 
 
 class FullMarker(Step):
-    """The key is only a hint, and usually changes in the transaction of a claim or a release.
+    """The step that stores or deletes the key that marks this worker as being at full capacity.
 
-    It is not part of the worker's own key, because each change of that makes workers look for
-    orphans.
+    The marker is only a hint, and usually shares a transaction with a claim or a release.  It is
+    separate from the worker's registration key, because any change to a registration makes all
+    workers scan for orphaned claims.
     """
 
     name = ""
@@ -26,7 +27,7 @@ class FullMarker(Step):
     def __init__(self, state: WorkerState) -> None:
         self.is_wanted = False
         self.is_stored: bool | None = False
-        """None while a request may or may not have been applied."""
+        """Whether the marker key exists, or None while the outcome of a request is unknown."""
         self._refused_until = 0.0
         self._state = state
         self._stores = False
@@ -50,7 +51,7 @@ class FullMarker(Step):
         self.is_stored = self._stores
 
     def on_conflict(self, found: Found) -> bool:
-        self.is_stored = self._stores  # the lease is gone, and so is the key
+        self.is_stored = self._stores  # the lease is gone, so there is no marker left to update
         return False
 
     def on_full_cluster(self) -> None:

@@ -1,9 +1,10 @@
-"""Obtains a grant from its rate limit for each timer, before the timer is claimed.
+"""Obtains a *grant* (permission from the rate limit) for each timer before it is claimed.
 
-A timer first asks for a grant that is available immediately, and keeps a place in the worker for
-that one round trip.  If it is refused, it gives the place up and joins the line of its limit.  Only
-the first timers of a line wait in the rate limit itself, so that a worker never reserves more
-grants than it can use.  A grant that is not used in time is refunded.
+A worker has one *place* for each job that it can run concurrently.  A timer first asks for a grant
+that is available immediately, and holds a place during that round trip.  If the rate limit refuses,
+the timer gives up its place and joins the *line*, a local queue for that limit.  Only the first few
+timers in a line wait in the rate limit itself, so a worker never reserves more grants than it can
+use.  A grant that is not used in time is refunded.
 """
 
 from __future__ import annotations
@@ -33,19 +34,20 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 REVIEW_SECONDS = 2.0
-"""How often the limits of waiting timers are looked up again."""
+"""How often the rate limits of waiting timers are looked up again, in case they have changed."""
 LOOKUPS_MAX = 8
-"""How many of these lookups run concurrently, and how many slow ones may run without a place."""
+"""The maximum number of periodic rate limit lookups that run concurrently.  It is also the maximum
+number of slow lookups that do not count towards the worker's concurrency."""
 PLACE_SECONDS = 0.5
-"""For how long a timer keeps its place while its limit is being looked up."""
+"""How long a timer counts towards the worker's concurrency while its rate limit is looked up."""
 AHEAD_SECONDS = 0.1
-"""A line asks for the grants of this many seconds at a time, to hide the round trips."""
+"""How many seconds' worth of grants a worker requests at a time, to hide the round-trip latency."""
 OUTAGE_SECONDS = 5.0
-"""For how long a rate limit may be unreachable before that is reported."""
+"""How long a rate limit may be unreachable before that is reported as a problem."""
 
 
 class Source(Protocol):
-    """The part of :class:`~uring.client.jobs.timers.selection.Selection` that is used here."""
+    """The part of :class:`~uring.client.jobs.timers.selection.Selection` that Grants uses."""
 
     on_news: Callable[[], None]
 
@@ -62,7 +64,7 @@ class _Grant(NamedTuple):
 
 @define(eq=False)
 class _Line:
-    """The timers that a limit has refused, in order of arrival."""
+    """The queue of timers that are waiting for one rate limit, in order of arrival."""
 
     limit: RateLimit
     timers: deque[Due] = field(factory=deque)
@@ -72,14 +74,14 @@ class _Line:
 class Grants:
     def __init__(self, context: Context, title: str, lookup: LimitLookup, source: Source) -> None:
         self.places = 0
-        """The number of the worker's places that are kept for timers that are asking."""
+        """The number of timers that reserve worker capacity while they ask for a grant."""
         self._runtime = context.runtime
         self._lookup = lookup
         self._source = source
         self._held: Counter[str | None] = Counter()
-        """For each key, the number of timers that were passed to :meth:`request`."""
+        """For each concurrency key, how many timers from :meth:`request` are still held here."""
         self._slow_keys: set[str | None] = set()
-        """The keys whose timers have given their places up until their limits are known."""
+        """The concurrency keys whose slow rate limit lookups are not counted in ``places``."""
         self._lines: dict[Hashable, _Line] = {}
         self._changed_lines: dict[_Line, None] = {}
         self._ready: deque[tuple[Due, _Grant | None]] = deque()
@@ -90,7 +92,7 @@ class Grants:
     # -- for the worker's loop -------------------------------------------------------------------
 
     def is_needed(self, key: str | None) -> bool:
-        """Return False if ``key`` is known to have no rate limit."""
+        """Return whether timers of ``key`` may need a grant, because it may have a rate limit."""
         return key not in self._lookup.cached or self._lookup.cached[key] is not None
 
     def is_blocked(self, key: str | None) -> bool:
@@ -101,14 +103,17 @@ class Grants:
         return limit is None or self._held[key] >= _depth(limit)
 
     def request(self, due: Due) -> None:
-        """Keep the timer until :meth:`take` returns it, or until it is put back."""
+        """Start obtaining a grant for the timer ``due``.
+
+        The timer is held here until :meth:`take` returns it, or until it is put back in its queue.
+        """
         self._held[due.concurrency_key] += 1
         self._source.refresh(due.concurrency_key)
         self._ask(due, None)
         self._has_work.notify()
 
     def take(self, free: int) -> Due | None:
-        """Return a timer that has its grant.  ``free`` is the number of the worker's places."""
+        """Return a timer that has its grant, or None.  The worker can start ``free`` more jobs."""
         while self._ready and self.places < free:
             held, grant = self._ready.popleft()
             if grant is not None and self._runtime.seconds() > grant.expires:
@@ -142,7 +147,10 @@ class Grants:
     def _start(
         self, work: Awaitable[None], on_end: Callable[[Task[None]], object] = lambda task: None
     ) -> Task[None]:
-        """Run ``work`` until the worker stops, and wake the worker's loop when it has ended."""
+        """Run ``work`` in a task that wakes the worker's loop when it ends.
+
+        The task is cancelled when the worker stops.
+        """
 
         def ended() -> None:
             del self._tasks[task]
@@ -151,7 +159,7 @@ class Grants:
             on_end(task)
             self._source.on_news()
 
-        # In Twisted, the work may end before ``start`` returns.
+        # Defer the callback, because with Twisted the work can finish before ``task`` is set.
         task = self._runtime.start(work, partial(self._runtime.call_soon, ended))
         self._tasks[task] = None
         return task
@@ -179,7 +187,11 @@ class Grants:
         self._put_back(due)
 
     async def _ask_now(self, due: Due, expired: _Grant | None) -> None:
-        """After an expired grant, skip the line, or a busy worker would never use a grant."""
+        """Try to get an immediate grant for ``due``, or else add the timer to its limit's queue.
+
+        ``expired`` is the timer's previous grant, if that expired unused.  Such a timer asks ahead
+        of the queue.  Otherwise, a busy worker's grants could keep expiring before it used any.
+        """
         if expired is not None:
             await _refund(expired)
         key = due.concurrency_key
@@ -209,7 +221,10 @@ class Grants:
                 self.places += 1
 
     def _give_place_up(self, key: str | None) -> None:
-        """A function that hangs for one key must not keep the other keys from running."""
+        """Stop counting a slow rate limit lookup towards the worker's concurrency.
+
+        Otherwise, a ``rate_limit`` function that hangs for one key would block all other keys.
+        """
         if key not in self._slow_keys and len(self._slow_keys) < LOOKUPS_MAX:
             self._slow_keys.add(key)
             self.places -= 1
@@ -238,7 +253,7 @@ class Grants:
             self._changed_lines[line] = None
 
     def _pass_on(self, grant: _Grant) -> None:
-        """Give a grant to the first timer in its line, or refund it."""
+        """Give ``grant`` to the first timer waiting for its limit, or else refund it."""
         line = self._lines.get(grant.limit._identity)
         if line is None:
             self._start(_refund(grant))
@@ -250,7 +265,7 @@ class Grants:
     # -- the regular review ----------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Notice changed limits, and timers that are gone, until cancelled."""
+        """Periodically recheck the waiting timers and their rate limits, until cancelled."""
         try:
             while True:
                 await self._has_work.until(lambda: self._held or self._lookup.cached)
@@ -268,7 +283,7 @@ class Grants:
             raise
 
     def _drop_expired_grants(self) -> None:
-        """A worker that stays full must not keep other workers from using them."""
+        """Refund expired grants, so that other workers can use them while this worker is busy."""
         now = self._runtime.seconds()
         for _ in range(len(self._ready)):
             due, grant = self._ready.popleft()
@@ -286,7 +301,7 @@ class Grants:
         idle = [key for key in waiting if key not in lookup.pending]
         for keys in batched(idle, LOOKUPS_MAX):
             tasks = [self._runtime.start(lookup.load(key)) for key in keys]
-            for task in tasks:  # one that hangs must not hold up the other keys for good
+            for task in tasks:  # with a timeout, so a hanging lookup cannot block other keys
                 await task.wait(REVIEW_SECONDS)
 
     def _review(self, line: _Line) -> None:
@@ -311,5 +326,5 @@ def _depth(limit: RateLimit) -> int:
 
 
 async def _refund(grant: _Grant) -> None:
-    with suppress(UringError):  # the grant is then spent, which keeps the limit
+    with suppress(UringError):  # an unrefunded grant is wasted, but cannot exceed the limit
         await grant.limit._refund(grant.slot)

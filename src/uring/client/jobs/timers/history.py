@@ -27,7 +27,9 @@ async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
         value = options.encode()
         try:
             await context.calls.txn([compare(key, "value", value)], [], [put_op(key, value)])
-        except DiskFull:  # which must not prevent a cancellation; the next call tries again
+        # A full cluster must not prevent the caller from cancelling a timer.  The next call tries
+        # to store the option again.
+        except DiskFull:
             if not keep:
                 await context.calls.txn(then=[delete_op(key)])
             return

@@ -1,4 +1,4 @@
-"""Deletes the histories of timers that have expired, or exceed their set's limit."""
+"""Deletes timer histories that have expired, and the oldest ones if a set has too many."""
 
 from __future__ import annotations
 
@@ -30,7 +30,11 @@ COUNT_SECONDS = 30.0
 
 
 async def delete_history(context: Context, keys: Keys) -> None:
-    """Turn the history off, and delete it.  In a full cluster, no worker may be able to start."""
+    """Turn off a timer set's history, and delete all of it.
+
+    This function does not leave the deletion to a worker, because workers may be unable to start
+    while the cluster is out of space.
+    """
     await store_keep(context, keys, 0)
     now = now_ms(context)
     oldest: int | None = now
@@ -39,7 +43,7 @@ async def delete_history(context: Context, keys: Keys) -> None:
 
 
 class HistoryCleanup:
-    """Only the set's first worker does this."""
+    """Deletes old timer histories in the background.  Only the set's first worker does the work."""
 
     def __init__(self, state: WorkerState) -> None:
         self._state = state
@@ -53,7 +57,7 @@ class HistoryCleanup:
         self._changed = Condition(state.context.runtime)
 
     def request(self) -> None:
-        """Look at the history, because the set's ``keep`` option has changed."""
+        """Schedule a cleanup, because the timer set's ``keep`` option has changed."""
         self._keep = self._state.keep or 0
         self._may_exist = True
         self.wake()
@@ -96,7 +100,7 @@ class HistoryCleanup:
 
 
 async def count_histories(context: Context, name: str) -> int:
-    """Return 0 if the nodes are too old to count them."""
+    """Return how many timers in the set have a history, or 0 if the nodes are too old to tell."""
     with suppress(NotFound):
         answer = await context.transport.ask(Operation("GetTimers", {"name": name}))
         return int(answer.expect(200).data.get("histories", 0))
@@ -104,9 +108,11 @@ async def count_histories(context: Context, name: str) -> int:
 
 
 async def delete_oldest(calls: KeyCalls, keys: Keys, before: int, at_least: int = 0) -> int | None:
-    """Delete one batch of histories: those that end before ``before``, or the ``at_least`` oldest.
+    """Delete one batch of the oldest timer histories.
 
-    Returns the oldest time found in the expiry index, or None if the index is empty.
+    The batch includes the histories whose last entry is older than ``before``, and the ``at_least``
+    oldest histories in any case.  Returns the oldest time found in the expiry index, or None if the
+    index is empty.
     """
     page = await calls.page(keys.expiry, None, BATCH)
     index = {item.key: _parse(keys, item) for item in page.items}

@@ -15,14 +15,18 @@ from uring.utils.runtime.base import Condition
 async def mark_claim(
     state: WorkerState, name: str, info: ClaimInfo, token: int, lease: HeldLease, is_alone: bool
 ) -> None:
-    """Return when the mark is stored, or the claim or the lease is gone."""
+    """Store ``is_alone`` in a timer's claim.  Give up if the claim or the lease is lost."""
     step = _Mark(state, name, replace(info, is_alone=is_alone).encode(), token, lease)
     state.exchange.add(step)
     await step.changed.until(lambda: step.has_ended)
 
 
 class _Mark(Step):
-    """Compares the claim's revision, so that a late duplicate cannot undo a later mark."""
+    """The step that rewrites a claim to say whether its job is running alone.
+
+    The step compares the claim's revision, so a delayed duplicate request cannot undo a later
+    update.
+    """
 
     def __init__(
         self, state: WorkerState, name: str, value: str, token: int, lease: HeldLease

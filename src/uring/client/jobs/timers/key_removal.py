@@ -1,4 +1,4 @@
-"""Removes the concurrency keys of a set's timers, so that workers before 0.6 can run them."""
+"""Removes the concurrency keys from a set's timers, so workers older than 0.6 can run them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ if TYPE_CHECKING:
 
 @frozen
 class _KeyRemoval(TimerChange):
-    """A running timer enters the index of due times when its run ends, and frees its slot then."""
+    """A change that removes a timer's concurrency key.
+
+    A running timer keeps its concurrency slot until the run ends.  Only then is the timer added to
+    the index of due times.
+    """
 
     @property
     def is_cancellation(self) -> bool:
@@ -37,7 +41,10 @@ class _KeyRemoval(TimerChange):
 
 
 async def remove_keys(context: Context, keys: Keys) -> int:
-    """Return the number of changed timers.  Each changes atomically, so this can be repeated."""
+    """Remove the concurrency key from every timer in a set, and return how many had one.
+
+    Each timer is changed atomically, so it is safe to call this function again after an error.
+    """
     calls = context.calls
     count = 0
     async for items in _pages(calls, keys.timer):
@@ -49,7 +56,7 @@ async def remove_keys(context: Context, keys: Keys) -> int:
         done = await change_timers(calls, keys, removals, now_ms(context))
         count += sum(each.stored != each.before for each in done)
     async for item in calls.keys(keys.keyed.by_time):
-        with suppress(InvalidValue):  # somebody has stored something else
+        with suppress(InvalidValue):  # ignore a malformed key
             await _delete_if_stale(calls, keys, item)
     return count
 
@@ -64,7 +71,10 @@ async def _pages(calls: KeyCalls, prefix: str) -> AsyncIterator[Sequence[Item]]:
 
 
 async def _delete_if_stale(calls: KeyCalls, keys: Keys, entry: Item) -> None:
-    """An older process that sets or cancels a timer leaves its entries behind."""
+    """Delete a timer's keyed index entries if it no longer exists or has no concurrency key.
+
+    A process older than 0.6 leaves such entries behind when it sets or cancels a timer.
+    """
     position = keys.keyed.parse_entry(entry.key)
     timer = await calls.look(keys.timer + position.name)
     record = Record.of(timer)

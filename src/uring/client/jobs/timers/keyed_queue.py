@@ -1,8 +1,9 @@
 """Decides which concurrency key starts a timer next.
 
-Keys take turns in rounds: each key that has a due timer and a free slot starts one timer in each
-round.  Every worker sees the starts of all others, so they agree on the rounds without storing
-them.  As with other timers, each worker prefers its own share of the keys, to avoid conflicts.
+Keys take turns in *rounds*: each key that has a due timer and a free slot starts one timer per
+round.  Every worker sees the timers that other workers start, so they agree on the rounds without
+storing them.  To avoid conflicts, each worker prefers its own *share* of the keys, chosen by a
+hash.
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LEAD_MAX = 3
-"""A key that has been ahead of the others waits for at most this many rounds."""
+"""The maximum number of rounds that a concurrency key waits after starting more than its share."""
 
 
 class _Place(NamedTuple):
-    """The place of a key that can start a timer, or will be able to."""
+    """A concurrency key's position in a queue: ordered by round (``turn``), and then by time."""
 
     turn: int
     since: int
@@ -36,7 +37,10 @@ class _Place(NamedTuple):
 
 
 class KeyedQueue:
-    """``is_blocked`` tells whether a key is waiting for its rate limit."""
+    """A fair queue of the concurrency keys that have timers to start.
+
+    ``is_blocked(key)`` returns whether the key is waiting for its rate limit.
+    """
 
     def __init__(
         self,
@@ -49,16 +53,16 @@ class KeyedQueue:
         on_news: Callable[[], None],
     ) -> None:
         self.next_turn: int | None = None
-        """If :meth:`take` has returned None, the time at which it may return a timer."""
+        """After :meth:`take` has returned None, the time to call it again, if that is known."""
         self.backlogs = Backlogs(context, session, index, zones, self._on_change, on_news)
         self._clock = session.clock
         self._per_key = per_key or math.inf
         self._is_blocked = is_blocked
         self._round = -1
         self._shares: list[list[_Place]] = [[]]
-        """The sorted places of the keys that can start a timer, by their preferred workers."""
+        """For each worker, the sorted queue of its preferred keys that can start a timer now."""
         self._sleeping: list[_Place] = []
-        """The keys whose first timer is due later, sorted by that time.  Their turn is 0."""
+        """The keys whose first timer is not due yet, sorted by due time.  ``turn`` is always 0."""
         self._places: dict[str, tuple[list[_Place], _Place]] = {}
         self._rank = 0
         self._are_full: Sequence[bool] = [False]
@@ -96,10 +100,15 @@ class KeyedQueue:
         return due
 
     def _choose(self, now: int) -> _Place | None:
-        """Return the worker's own next key, unless another share lags behind by a round."""
+        """Return the next concurrency key to start a timer for, or None.
+
+        This worker's own keys come first, unless another worker's share is in an earlier round.
+        """
         own = self._shares[self._rank]
         chosen = own[0] if own else None
-        closer = 0  # the workers with a free place that are between a share's owner and this one
+        # The number of workers with spare capacity between the share's owner and this worker.  They
+        # get to help the owner first.
+        closer = 0
         for distance in range(1, len(self._shares)):
             share = self._shares[self._rank - distance]
             is_full = self._are_full[self._rank - distance]
@@ -112,12 +121,16 @@ class KeyedQueue:
     def _spare_place(
         self, share: list[_Place], distance: int, delay: int, now: int
     ) -> _Place | None:
-        """Choose a key that has waited for ``delay``, and that no other worker is about to take."""
+        """Choose a key from another worker's share that no other worker is about to take.
+
+        The key must have been waiting for at least ``delay`` milliseconds.
+        """
         first = share[0]
         if not self._has_come(max(first.since + delay, self._stepped_back), now):
             return None
         count = bisect_left(share, (first.turn, now - delay + 1))
-        # The owner starts at the front, and each other worker at a position of its own.
+        # To avoid conflicts, the share's owner takes keys from the front, and each other worker
+        # takes them from a different position.
         others = len(self._shares) - 1
         return share[(count - 1) * (others + 1 - distance) // others]
 
@@ -135,14 +148,14 @@ class KeyedQueue:
             self.backlogs.review(backlog)
 
     def lose(self, due: Due, slot: Item | None, asked: int, now: int) -> None:
-        """Forget a timer whose claim has met a conflict; see :meth:`DueQueue.lose`."""
+        """Forget a timer whose claim failed with a conflict; see :meth:`DueQueue.lose`."""
         self.backlogs.correct(due, slot)
         is_own = self._share_of(str(due.concurrency_key)) is self._shares[self._rank]
         if not is_own and now > self._stepped_back:
             self._stepped_back = step_back_until(asked, now)
 
     def share(self, rank: int, are_full: Sequence[bool]) -> None:
-        """Say which worker this is, and for each worker whether it has no free place."""
+        """Set this worker's ``rank`` among all workers, and which workers are at full capacity."""
         self._rank = rank
         self._are_full = are_full
         if len(are_full) != len(self._shares):
@@ -157,14 +170,21 @@ class KeyedQueue:
     # -- rounds ----------------------------------------------------------------------------------
 
     def _advance_round(self) -> None:
-        """The round must not end while the scan may still find keys that belong to it."""
+        """Move on to the earliest round in which a key is waiting.
+
+        The round stays the same while the index scan is catching up, because the scan may still
+        find keys that belong in the current round.
+        """
         if not self.backlogs.is_behind:
             lowest = min((share[0].turn for share in self._shares if share), default=self._round)
             self._round = max(self._round, lowest)
 
     def _turn_of(self, backlog: Backlog) -> int:
-        """A new key joins the next round, or a stream of new keys would keep this one going.  A key
-        that has waited for its limit does not make up for the rounds that it has missed.
+        """Return the round in which the backlog's key may start its next timer.
+
+        A new key joins the next round, because a stream of new keys could otherwise keep the
+        current round from ending.  A key that has missed rounds, for example while waiting for its
+        rate limit, does not get to make them up.
         """
         return self._round + 1 if backlog.turn is None else max(backlog.turn, self._round)
 
@@ -181,7 +201,7 @@ class KeyedQueue:
         self._place(backlog, self._clock.now_ms())
 
     def refresh(self, key: str) -> None:
-        """Call this when ``is_blocked`` has changed for ``key``."""
+        """Update the queue position of ``key`` after ``is_blocked(key)`` has changed."""
         if (backlog := self.backlogs.by_key.get(key)) is not None:
             self._place(backlog, self._clock.now_ms())
 

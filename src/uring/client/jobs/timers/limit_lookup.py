@@ -1,4 +1,4 @@
-"""Finds the rate limit for a concurrency key, by calling the function that the user has passed."""
+"""Finds the rate limit for a concurrency key by calling the user's ``rate_limit`` function."""
 
 from __future__ import annotations
 
@@ -17,11 +17,14 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 SLOW_SECONDS = 10.0
-"""A function that takes longer than this is reported as a problem."""
+"""A ``rate_limit`` function that takes longer than this is reported as a problem."""
 
 
 class LookupFailed(Exception):
-    """The function has failed, which is reported.  The key's timers must wait."""
+    """The user's ``rate_limit`` function failed for a key, so that key's timers must wait.
+
+    The failure has already been reported as a problem.
+    """
 
 
 class LimitLookup:
@@ -34,7 +37,7 @@ class LimitLookup:
     ) -> None:
         self.cached: dict[str | None, RateLimit | None] = {}
         self.pending: set[str | None] = set()
-        """The keys for which the function has not returned yet."""
+        """The concurrency keys for which a call to the ``rate_limit`` function is in progress."""
         self._context = context
         self._runtime = context.runtime
         self._subject = f"the rate_limit function of {title}"
@@ -43,7 +46,10 @@ class LimitLookup:
         self._failure = LapsingProblem(context, self._subject)
 
     async def load(self, key: str | None) -> RateLimit | None:
-        """Return the current limit, and cache it.  Raises LookupFailed."""
+        """Look up the current rate limit for ``key``, cache it, and return it.
+
+        Raises LookupFailed if the user's function raises an exception or returns an invalid value.
+        """
         source = self._source
         limit = source if isinstance(source, RateLimit) else await self._call(source, key)
         self.cached[key] = limit

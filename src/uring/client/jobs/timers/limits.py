@@ -24,7 +24,7 @@ class Limits:
 
     @classmethod
     def check(cls, runtime: Runtime, concurrency: Any, per_key: Any, rate_limit: Any) -> Self:
-        """Raise ValueError or TypeError for an invalid argument."""
+        """Validate the arguments and return Limits.  Raise ValueError or TypeError if invalid."""
         check_number("concurrency", concurrency, 1, CONCURRENCY_MAX)
         if per_key is not None:
             check_number("per_key", per_key, 1, PER_KEY_MAX)
@@ -36,7 +36,10 @@ class Limits:
 
 
 def check_rate_limit(runtime: Runtime, requirement: str, value: Any) -> RateLimit | None:
-    """Return the limit without its blocking wrapper.  ``requirement`` begins the error's text."""
+    """Check that ``value`` is None or a RateLimit, and return it without any blocking wrapper.
+
+    If ``value`` is invalid, the message of the TypeError starts with ``requirement``.
+    """
     limit = getattr(value, "_core", value)
     if limit is None:
         return None

@@ -1,4 +1,4 @@
-"""Finds the claims of workers that are gone, and releases them as crashes."""
+"""Finds orphaned claims, whose workers are gone, and releases them as crashed attempts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class OrphanRecovery:
         self._changed = Condition(state.context.runtime)
 
     def request(self) -> None:
-        """Look for orphans, because the workers have changed."""
+        """Schedule a scan for orphaned claims, for example because a worker has left."""
         self._is_wanted = True
         self._changed.notify()
 
@@ -55,16 +55,23 @@ class OrphanRecovery:
             self._state.exchange.add(EndingRemoval(self._state, item.key.removeprefix(endings)))
 
     def _absence_of_worker(self, lease: int, item: Item) -> dict[str, Any] | None:
-        """If the worker that has created ``item`` is gone, return a condition that says so."""
+        """Return None if the worker that created ``item`` is still registered.
+
+        Otherwise, return a transaction condition that holds while that worker is gone.
+        """
         session = self._session
         key = session.key_of(lease)
         since = session.keys[key].created if key in session.keys else 0
-        # In a copy of the cluster, a later worker can have the same lease.
+        # A worker that registered after ``item`` was created cannot be its creator.  In a copy of
+        # the cluster, such a later worker can have the same lease ID.
         return None if 0 < since < item.created else compare(key, "created", since)
 
 
 class _AbandonedSlot(Step):
-    """Frees a slot whose claim is gone, as after a worker of 0.5 has recovered the run."""
+    """The step that frees a concurrency slot whose claim no longer exists.
+
+    For example, a worker of release 0.5 leaves the slot behind when it recovers a crashed run.
+    """
 
     def __init__(self, state: WorkerState, slot: Item, info: SlotInfo) -> None:
         self.name = info.timer
@@ -79,7 +86,11 @@ class _AbandonedSlot(Step):
 
 
 class _Crash(Release):
-    """The timer is unknown at first, and is learnt from the first conflict."""
+    """The step that releases a dead worker's claim, and records the attempt as crashed.
+
+    The timer's record is not read in advance.  The first transaction assumes that there is none,
+    and the resulting conflict supplies the record for the retry.
+    """
 
     def __init__(
         self, state: WorkerState, claim: Item, info: ClaimInfo, is_gone: dict[str, Any]
@@ -94,7 +105,7 @@ class _Crash(Release):
         self._ended = None
         try:
             return super().plan()
-        except InvalidValue as error:  # the claim remains for a worker that can use the record
+        except InvalidValue as error:  # leave the claim to a worker that can use the record
             self._state.log_error(self.name, f"cannot be retried by this worker: {error}")
             return False
 

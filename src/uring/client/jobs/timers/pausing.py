@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 async def store_pause(context: Context, name: str) -> list[str]:
-    """Return the processes of the workers that ignore the pause."""
+    """Pause the timer set ``name``.  Return the process names of workers too old to obey that."""
     keys = Keys(name)
     value = Pause(now_ms(context), process_name()).encode()
     await context.calls.txn([compare(keys.paused, "revision", 0)], [put_op(keys.paused, value)])
@@ -39,10 +39,10 @@ async def pause_set(context: Context, name: str) -> None:
 
 
 class PauseFollower:
-    """A worker's view of the pause.
+    """Tracks whether a worker's timer set is paused.
 
-    The view only saves requests.  What enforces the pause is :attr:`check`, which is a condition
-    of every claim.
+    ``is_paused`` can be out of date, and only saves requests.  The pause is enforced by
+    :attr:`check`, a transaction condition that every claim includes.
     """
 
     def __init__(self, context: Context, keys: Keys, on_news: Callable[[], None]) -> None:
@@ -59,6 +59,9 @@ class PauseFollower:
                 self._on_news()
 
     def note_refusal(self, pause: Item) -> None:
-        """A claim has met ``pause``.  If the watch is already past it, the watch knows better."""
+        """Record that a claim failed because the key ``pause`` exists.
+
+        If the watch has already reached that key's revision, its state is newer and is kept.
+        """
         if pause.revision > self._changes.revision:
             self.is_paused = True

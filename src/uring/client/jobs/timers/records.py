@@ -27,7 +27,11 @@ _NO_DATA = msgspec.Raw(b"null")
 
 
 def check_replace(replace: Any) -> Replace:
-    """Any truth value is accepted, but a misspelt mode must not count as True."""
+    """Validate the ``replace`` argument, and return a bool or "unless_waiting".
+
+    Any value is converted to a bool, except that unknown strings are rejected.  Otherwise, a
+    misspelling of "unless_waiting" would count as True.
+    """
     if replace == UNLESS_WAITING:
         return UNLESS_WAITING
     if isinstance(replace, str) and replace.lower() not in ("", "1", "on", "true", "yes"):
@@ -131,7 +135,10 @@ def make_record(
     data: Any,
     concurrency_key: str | None = None,
 ) -> Record:
-    """Build a new timer's record, or raise ValueError or TypeError.  ``now`` is in seconds."""
+    """Build a new timer's record.  ``now`` is the current Unix time in seconds.
+
+    Raises ValueError or TypeError if an argument is invalid.
+    """
     if [after is None, at is None, cron is None, every is None].count(False) != 1:
         raise InvalidValue("a timer needs exactly one of after=SECONDS, at=, cron= and every=")
     if missed not in ("all", "last"):

@@ -25,14 +25,15 @@ from uring.core.recipes.timer_history import Event, add_event
 from uring.core.recipes.timers import ClaimInfo, Entry, Record
 
 RETRY_MS = 30_000
-"""How long a timer waits if this worker cannot use its record."""
+"""How many milliseconds a timer is postponed if this worker cannot read or use its record."""
 
 
 class Release(Step):
-    """Applies :meth:`_transition` to the claimed timer, as long as the conditions ``is_own`` hold.
+    """The step that deletes a timer's claim, and updates its record with :meth:`_transition`.
 
-    ``timer`` and ``history`` are the keys as last seen.  If they have changed, for example because
-    the timer was set again, the step is planned again with their current values.
+    The step applies only while the conditions ``is_own`` hold.  ``timer`` and ``history`` are the
+    stored items as last seen.  If they have changed, for example because the timer was set again,
+    the step is planned again with their current values.
     """
 
     def __init__(
@@ -48,7 +49,7 @@ class Release(Step):
         self.name = name
         self.record = Record.of(timer)
         self._ended: tuple[Record, Result] | None = None
-        """The record with which the attempt began, and its result.  None leaves no history."""
+        """The record at the start of the attempt, and its result; None to add no history entry."""
         self._state = state
         self._info = info
         self._token = token
@@ -58,7 +59,9 @@ class Release(Step):
         self._timer = timer
         self._history = history
         self._has_space = True
-        self.can_wait = info.concurrency_key is None  # another timer may be waiting for its slot
+        # Do not delay the release of a timer that has a concurrency key, because another timer may
+        # be waiting for its slot.
+        self.can_wait = info.concurrency_key is None
 
     @abstractmethod
     def _transition(self, current: Record) -> Record | None:
@@ -73,7 +76,9 @@ class Release(Step):
         if (slot := keys.slot_key(self._info)) is not None:
             changes[slot] = None
         self._states_ending = False
-        if self.record is None and self._timer is not None:  # a newer version may be able to run it
+        # Postpone a timer whose record is unreadable, because a worker of a newer release may be
+        # able to run it.
+        if self.record is None and self._timer is not None:
             state.log_error(name, "cannot run: this release cannot read its record")
             later = state.session.clock.now_ms() + RETRY_MS
             changes[keys.due_key(name, later)] = Entry(self._info.id).encode()
@@ -99,14 +104,19 @@ class Release(Step):
             return None
         if old.id == self._info.id:
             return self._transition(old)
-        # A timer that was set during the run keeps its due time, but shows the run's error.
+        # The timer was replaced during the run.  The new timer keeps its due time, but shows the
+        # run's error.
         result = self._ended and self._ended[1]
         if result and result.error is not None and not result.is_interrupted:
             return replace(old, error=result.error, traceback=result.traceback)
         return old
 
     def _hides_ending(self, new: Record | None) -> bool:
-        """Return whether nodes would draw the wrong conclusion from the change of the record."""
+        """Return whether the attempt's outcome must be stored explicitly, in an ``ending/`` key.
+
+        Nodes count outcomes by inferring them from how the timer's record changes.  The explicit
+        key is needed only if that inference would be wrong.
+        """
         was_set = self._timer is not None and self._timer.revision > self._token
         return apparent_ending(self._info.id, self.record, new, was_set) != self._ending
 
@@ -136,7 +146,7 @@ class Release(Step):
         self.record = Record.of(self._timer)
         is_own = all_hold(self._is_own, found)
         if not is_own:
-            self._delete_ending()  # the reply to this release may have been lost
+            self._delete_ending()  # an earlier try may have succeeded, and lost its reply
         return is_own
 
     def on_full_cluster(self) -> None:
@@ -144,7 +154,11 @@ class Release(Step):
 
 
 class EndingRemoval(Step):
-    """Nodes have counted an ending when it is stored.  Deleting it twice does no harm."""
+    """The step that deletes a timer's ``ending/`` key, which tells nodes an attempt's outcome.
+
+    Nodes count the outcome as soon as the key is stored, so it can be deleted immediately.  The
+    step needs no conditions, because deleting the key twice is harmless.
+    """
 
     can_wait = True
 
@@ -157,7 +171,7 @@ class EndingRemoval(Step):
 
 
 class OwnRelease(Release):
-    """Stores the result of this worker's attempt."""
+    """The step that releases this worker's own claim, and stores the result of the attempt."""
 
     def __init__(
         self,
@@ -183,15 +197,15 @@ class OwnRelease(Release):
         self.queue()
 
     def queue_unusable(self, error: InvalidValue) -> None:
-        """Leave a timer that this worker cannot run to another one, or for later."""
+        """Release a timer that this worker cannot run, so that any worker can retry it later."""
         self._state.log_error(self.name, f"cannot run: {error}")
         later = self._state.session.clock.now_ms() + RETRY_MS
         self._change = partial(replace, start=later, error=describe_error(error), traceback=None)
         self.queue()
 
     def queue(self) -> None:
-        """Free the place.  The worker's loop sends this step with its next transaction."""
-        self._state.busy -= 1  # first, so that the next claim shares the transaction
+        """Free the job's capacity in the worker, and queue this step for the next transaction."""
+        self._state.busy -= 1  # before add(), so the next claim can join the same transaction
         self._state.exchange.add(self)
 
     def _transition(self, current: Record) -> Record | None:
@@ -204,7 +218,7 @@ class OwnRelease(Release):
 
 
 def _after(begun: Record, result: Result, now: int, current: Record) -> Record | None:
-    """Return the timer after an attempt, or None if nothing is left of it."""
+    """Return the timer's record after an attempt, or None if the timer should be deleted."""
     retry_at = 0 if result.retry_in is None else now + result.retry_in
     new: Record | None
     if result.is_interrupted:

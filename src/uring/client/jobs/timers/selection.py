@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 
 
 class Selection:
-    """``on_news`` is called when :meth:`take` may have another timer."""
+    """Chooses a worker's next timer from its two queues, subject to its rate limit.
+
+    ``on_news`` is called when :meth:`take` may have another timer to return.
+    """
 
     def __init__(
         self,
@@ -39,7 +42,7 @@ class Selection:
         zones = ZoneCheck(context.runtime)
         self.on_news = on_news
         self.next_turn: int | None = None
-        """If :meth:`take` has returned None, the time at which it may return a timer."""
+        """After :meth:`take` has returned None, the time to call it again, if that is known."""
         self._clock = session.clock
         self._plain = DueQueue(context, keys, zones, on_news)
         self._keyed = KeyedQueue(
@@ -53,14 +56,14 @@ class Selection:
             self._grants = Grants(context, title, lookup, self)
 
     def tasks(self) -> list[Awaitable[None]]:
-        """Return the work that must run for as long as the worker does."""
+        """Return the background coroutines that must run for the worker's whole lifetime."""
         tasks: list[Awaitable[None]] = [self._plain.follow(), self._keyed.backlogs.follow()]
         return tasks if self._grants is None else [*tasks, self._grants.run()]
 
     def take(self, now: int, free: int) -> Due | None:
-        """Return the timer for one of ``free`` places.
+        """Return the next timer to claim, or None.  The worker can start ``free`` more jobs.
 
-        Pass it to :meth:`forget`, :meth:`lose` or :meth:`put_back` later.
+        Pass the timer to :meth:`forget`, :meth:`lose` or :meth:`put_back` later.
         """
         self.next_turn = None
         grants = self._grants
@@ -75,7 +78,7 @@ class Selection:
         return None
 
     def _take_in_turn(self, now: int) -> Due | None:
-        """The two queues alternate, so neither's backlog delays the other."""
+        """Take a due timer.  The two queues alternate, so that neither starves the other."""
         for queue in self._queues:
             if queue is self._plain and self._is_blocked(None):
                 continue
@@ -96,24 +99,38 @@ class Selection:
         (self._plain if due.concurrency_key is None else self._keyed).put_back(due)
 
     def forget(self, due: Due) -> None:
-        """The claim is won.  A keyed timer keeps its slot reserved until the watch shows that."""
+        """Remove a timer from its queue after this worker has won the claim.
+
+        A timer with a concurrency key stays until the watch reports the claim, so that its slot
+        remains reserved.
+        """
         if due.concurrency_key is None:
             self._plain.forget(due)
 
     def lose(self, due: Due, slot: Item | None, asked: int) -> None:
-        """The claim, sent at the time ``asked``, has met a conflict, and has found ``slot``."""
+        """Handle a claim that failed with a conflict.
+
+        ``asked`` is the time at which the claim was sent.  ``slot`` is the stored item of the
+        concurrency slot that the claim wanted, if that slot is occupied.
+        """
         if due.concurrency_key is None:
             self._plain.lose(due, asked, self._clock.now_ms())
         else:
             self._keyed.lose(due, slot, asked, self._clock.now_ms())
 
     def restore(self, due: Due) -> None:
-        """Undo :meth:`lose` for an entry that still exists.  Keyed timers are read again anyway."""
+        """Undo :meth:`lose`, for an index entry that turned out to still exist.
+
+        Timers with a concurrency key need no action, because :meth:`lose` has them read again.
+        """
         if due.concurrency_key is None:
             self._plain.restore(due)
 
     def renew(self, due: Due) -> Due | None:
-        """Exchange a timer that has waited for its grant for the one that is now next."""
+        """Return the timer that should use the rate limit grant obtained for ``due``, or None.
+
+        The result can differ from ``due``, because the queue may have changed during the wait.
+        """
         if due.concurrency_key is None:
             return due if self._plain.has(due) else self._plain.take(self._clock.now_ms())
         self._keyed.put_back(due)
@@ -122,15 +139,15 @@ class Selection:
     # -- changes around the queues ---------------------------------------------------------------
 
     def refresh(self, key: str | None) -> None:
-        """Call this when a key begins or ceases to wait for its rate limit."""
+        """Update the queue after the concurrency ``key`` starts or stops waiting for its limit."""
         if key is not None:
             self._keyed.refresh(key)
 
     def share(self, rank: int, are_full: Sequence[bool]) -> None:
-        """Say which worker this is, and for each worker whether it has no free place."""
+        """Set this worker's ``rank`` among all workers, and which workers are at full capacity."""
         self._plain.share(rank, are_full)
         self._keyed.share(rank, are_full)
 
     def wake(self) -> None:
-        """Call this when the clock may have moved."""
+        """Check again which timers are due soon, because the clock may have jumped."""
         self._keyed.backlogs.wake()

@@ -33,13 +33,13 @@ class WorkerState:
     data_type: DataType
     pause: PauseFollower
     keep: int | None = None
-    """The milliseconds for which the history is kept; None until that is known."""
+    """How many milliseconds timer history is kept, or None until the set's options are read."""
     has_added_history: bool = False
     """Whether the history has grown since its size was last checked."""
     busy: int = 0
     """The number of timers that are being claimed, or whose job is running."""
     registration_check: dict[str, Any] = field(factory=dict)
-    """The condition that the worker's key exists, under its current lease."""
+    """The transaction condition that this worker is still registered under its current lease."""
 
     def log_error(self, timer: str, text: str) -> None:
         message = "the timer {uring_timer!r} of {uring_job!r} {text}"

@@ -1,4 +1,4 @@
-"""The run of a timer, whose data has the type of its set."""
+"""The TimerRun class: a timer's Run, whose ``data`` is converted to the set's ``data_type``."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class TimerRun(Run, Generic[Data]):
         try:
             self.data = self._data_type.from_json(self.data)
         except InvalidValue as error:
-            return partial(_fail, error)  # inside the hooks, which report failures
+            return partial(_fail, error)  # raise it later, inside the hooks that report failures
         return function
 
 

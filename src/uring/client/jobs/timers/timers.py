@@ -151,7 +151,7 @@ class Timers(Service, Generic[Data]):
         for change in prepare_changes(job_time(self._context), timers, replace, self._data_type):
             changes.append(change.with_trace(trace))
             if len(changes) % CHECKS_PER_TURN == 0:
-                await self._runtime.sleep(0)  # leases must be renewed meanwhile
+                await self._runtime.sleep(0)  # yield to the event loop, so leases get renewed
         try:
             await store_keep(self._context, self._keys, self._keep)
         except UringError as error:
@@ -190,7 +190,10 @@ class Timers(Service, Generic[Data]):
     async def _cancel_page(
         self, prefix: str, concurrency_key: str | None, cursor: str, only_counts: bool = False
     ) -> tuple[int, str | None]:
-        """Return the number of cancelled timers, and the next cursor."""
+        """Cancel one page of timers, and return their count and the next page's cursor.
+
+        If ``only_counts`` is True, the timers are counted but not cancelled.
+        """
         key = check_concurrency_key(concurrency_key)
         folder = self._keys.timer
         page = await self._context.calls.page(folder + check_text("prefix", prefix), cursor, 1000)

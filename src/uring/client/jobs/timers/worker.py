@@ -1,12 +1,12 @@
-"""The worker for a set of timers: one loop that exchanges the results of jobs for new claims.
+"""The worker for a set of timers: a loop that claims due timers and stores their jobs' results.
 
-To follow a timer, read the loop below, and then these files in turn:
+To follow a timer, read the loop below, and then these files in order:
 
 1. ``selection.py`` chooses the timer.
-2. ``exchange.py`` sends all pending steps, claims and releases alike, in one transaction.
+2. ``exchange.py`` sends all pending steps, such as claims and releases, in one transaction.
 3. ``claim.py`` starts the job once the claim has succeeded.
 4. ``../execution.py`` calls the job, and decides its result.
-5. ``release.py`` turns the result into a step for a later turn of the loop.
+5. ``release.py`` turns the result into a step for a later iteration of the loop.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LINGER_SECONDS = 0.005
-"""How long a full worker waits for the jobs that it has just started, in case they are short."""
+"""How long a worker at full capacity waits for newly started jobs, to batch their results."""
 HOLD_SECONDS = 0.01
-"""For how long after a claim a result waits for the next claim, to share its transaction."""
+"""How long after a claim a job's result may be held back, to share the next claim's transaction."""
 
 
 class TimerWorker(JobSession):
@@ -85,7 +85,7 @@ class TimerWorker(JobSession):
         self._full_marker = FullMarker(self._shared)
         self._full_workers: Iterable[str] = ()
         self._suspects: list[Due] = []
-        """The timers that keep crashing, are due, and wait for another such timer to finish."""
+        """Due timers that keep crashing, and wait because only one such timer runs at a time."""
         self._claimed_at = -HOLD_SECONDS
         self._has_news = False
         self._news = Condition(self.runtime)
@@ -107,7 +107,7 @@ class TimerWorker(JobSession):
             await self._stopped.until(self._has_stopped)
             if self.error is not None and not self._job.is_stopping:
                 raise self.error
-        except GeneratorExit:  # after which nothing can be awaited
+        except GeneratorExit:  # a coroutine that is being closed cannot await the cleanup
             raise
         except BaseException:
             self._job.interrupt()
@@ -136,7 +136,9 @@ class TimerWorker(JobSession):
 
     async def _run_loop(self) -> None:
         runtime = self.runtime
-        while self.error is None:  # in Twisted, a task that closes its session is not cancelled
+        # Check for an error explicitly, because with Twisted a task that closes its own session is
+        # not cancelled.
+        while self.error is None:
             self._has_news = False
             claims = self._claim_due_timers()
             self._mark_if_full()
@@ -144,7 +146,7 @@ class TimerWorker(JobSession):
             if not self._exchange.pending:
                 await self._news.until(lambda: self._has_news, self._until_next_turn())
             elif hold > 0 and all(step.can_wait for step in self._exchange.pending):
-                # Only results are pending, and the next claim may share their transaction.
+                # No pending step is urgent, so wait for a claim that can share their transaction.
                 await self._news.until(lambda: self._has_news, min(hold, self._until_next_turn()))
             else:
                 is_full = not self._free_places()
@@ -156,7 +158,7 @@ class TimerWorker(JobSession):
                     await self._linger(claims)
 
     def _claim_due_timers(self) -> list[Claim]:
-        """Add a claim to the exchange for each free place, as long as timers are due."""
+        """Queue claims for as many due timers as this worker has capacity for, and return them."""
         claims: list[Claim] = []
         lease = self.lease
         free = self._free_places()
@@ -197,16 +199,23 @@ class TimerWorker(JobSession):
         return min(max((turn - self.clock.now_ms()) / 1000, 0.001), LOOK_SECONDS)
 
     async def _linger(self, claims: Sequence[Claim]) -> None:
-        """Otherwise, short jobs form two groups that take turns, with twice the transactions."""
+        """Wait briefly for the jobs that were just started, so their results share a transaction.
+
+        Without this wait, short jobs split into two groups that alternate, which doubles the number
+        of transactions.
+        """
         await self._news.until(
             lambda: not any(each.is_running for each in reversed(claims)), LINGER_SECONDS
         )
 
     def _give_up_if_overdue(self) -> None:
-        """A stopping worker gives up its lease after one TTL, so that others take its claims."""
+        """During shutdown, give up the lease if requests have been failing for a whole TTL.
+
+        Other workers can then recover this worker's claims.
+        """
         since = self._exchange.failing_since
         if all(step is self._full_marker for step in self._exchange.pending) and self._job.runs:
-            return  # a hint is no reason to cancel the running jobs
+            return  # only the optional full marker is failing, so let the running jobs finish
         if (
             self._job.is_stopping
             and since is not None
@@ -219,10 +228,14 @@ class TimerWorker(JobSession):
     # -- the other workers -----------------------------------------------------------------------
 
     def _mark_if_full(self) -> None:
-        """Let the other workers take this worker's share of the timers without waiting."""
+        """Publish whether this worker is at full capacity.
+
+        If it is, other workers claim its share of the timers without waiting for it.
+        """
         marker = self._full_marker
         is_busy = self._shared.busy > 0 or self._job.stuck > 0 or self._job.stalls.is_paused
-        # With a limit, the marker also tells late timers from limited ones.
+        # Even a single worker needs the marker if it has a limit.  The marker shows whether overdue
+        # timers are waiting for capacity or for that limit.
         has_limit = self._limits.per_key is not None or self._limits.rate_limit is not None
         has_readers = len(self.keys) > 1 or has_limit
         marker.is_wanted = is_busy and has_readers and not self._free_places()
