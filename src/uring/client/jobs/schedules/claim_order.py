@@ -28,7 +28,7 @@ class Order(NamedTuple):
     """The number of processes ahead of this one in the order."""
     processes: int
     newest: str
-    """The digest of the newest timetable, which is the one in effect."""
+    """The digest of the most recently deployed timetable, which is the one in effect."""
     since: int
     """The earliest time at which one of the running processes offered to run the schedule."""
 
@@ -40,9 +40,9 @@ class Order(NamedTuple):
 class Ranking:
     def __init__(self) -> None:
         self._offers: dict[str, dict[str, Offer]] = {}
-        """By the key of each process, and by the name of the schedule."""
+        """Each process's offers to run schedules, by its worker key and then by schedule name."""
         self._orders: dict[tuple[str, str], Order] = {}
-        """A cache: each process needs the order of each schedule after each run."""
+        """The cached results of :meth:`order`, which is needed again after every run."""
         self._stand_ins = 0
         self._stand_ins_until = 0.0
 
@@ -79,7 +79,8 @@ class Ranking:
         """
         if (left := rank * TURN_SECONDS - late) > 0 or not rank:
             return max(0, left)
-        # If the cluster is only slow, requests of all processes for all runs would overwhelm it.
+        # Limit how many overdue runs this process takes over.  If the cluster is merely slow, every
+        # process would otherwise try to claim every run, and overload it.
         if now >= self._stand_ins_until:
             self._stand_ins = 0
             self._stand_ins_until = now + TURN_SECONDS
@@ -92,9 +93,10 @@ def digest(text: str) -> str:
 
 
 def _newest_digest(offers: Iterable[Offer]) -> str:
-    """Return the digest of the timetable that has appeared last.
+    """Return the digest of the most recently deployed timetable among ``offers``.
 
-    Its oldest offer counts, so that the restart of one old process does not undo a deployment.
+    A timetable's deployment time is the time of its oldest offer.  That way, restarting one of the
+    processes with the old timetable does not undo a deployment.
     """
     appeared: dict[str, int] = {}
     for each in offers:

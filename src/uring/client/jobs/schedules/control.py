@@ -45,7 +45,7 @@ async def resume(calls: KeyCalls, name: str, now: int) -> None:
 
 
 async def trigger(calls: KeyCalls, name: str, now: int) -> None:
-    """Request an extra run unless one is already pending, or raise NotFound."""
+    """Request an extra run unless one is pending.  Raise NotFound for an unknown schedule."""
     await _change(calls, name, lambda state: state.trigger(now))
 
 

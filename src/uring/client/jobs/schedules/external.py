@@ -32,10 +32,7 @@ if TYPE_CHECKING:
 
 WATCH_SECONDS = 1.0
 """How long to wait for the watch to report a change.  Waiting only saves requests.  It is safe to
-continue with outdated data, because each transaction checks the revisions that it relies on.
-
-Giving up is safe, because transactions compare revisions.  Waiting merely saves requests.
-"""
+continue with outdated data, because each transaction checks the revisions that it relies on."""
 REMOVED_SECONDS = 3600
 """How long a removed schedule's state is kept, in case a process declares the schedule again."""
 
@@ -143,7 +140,7 @@ class ExternalSchedules(ScheduleSession):
             await self._await_change(name, stored)
 
     async def _await_change(self, name: str, stored: Stored) -> None:
-        """Wait until the watch shows this process's transaction, or the one that was faster."""
+        """Wait until the watch shows a change from ``stored``, by this process or another one."""
         await self._changed.until(lambda: self.stored(name) != stored or self.error, WATCH_SECONDS)
 
     # -- schedules that no process has any more --------------------------------------------------
@@ -162,7 +159,8 @@ class ExternalSchedules(ScheduleSession):
         stored = self.stored(name)
         if (state := stored.state) is None or not state.external:
             return
-        # The only process that has the schedule may just be restarting, as during a deployment.
+        # Keep a copy of the state for a while, because the only process that declares the schedule
+        # may just be restarting, as during a deployment.
         lease = await self.calls.grant(REMOVED_SECONDS)
         changes = [*map(delete_op, all_keys(name)), put_op(REMOVED + name, encode(state), lease)]
         done = await self.calls.txn(is_unchanged(name, stored.item), changes)

@@ -96,7 +96,7 @@ class Runner:
                 self._is_awake = False
                 try:
                     wait = await self._step()
-                except InvalidValue as error:  # a foreign value, or a zone that is unknown here
+                except InvalidValue as error:  # the state is malformed, or its time zone is unknown
                     self._runtime.log.error(
                         "{name} cannot run: {error}", name=self.name, error=error
                     )
@@ -106,7 +106,7 @@ class Runner:
                         raise
                     wait = RETRY_SECONDS
                 await self._changed.until(lambda: self._is_awake, min(wait, LOOK_SECONDS))
-        except GeneratorExit:  # after which nothing can be awaited
+        except GeneratorExit:  # a coroutine that is being closed cannot await the cleanup
             raise
         except BaseException:
             await worker.remove(self)
@@ -114,9 +114,10 @@ class Runner:
         await worker.remove(self)
 
     async def _step(self) -> float:
-        """Do what the keys ask of this process; return the seconds until it may have to do more.
+        """Act on the schedule's stored state, and return the seconds until the next check.
 
-        After a write, the watch tells of this change, or of a faster one.
+        No short wait is needed after a write.  The watch wakes this runner when it reports that
+        write, or a competing write by another process.
         """
         worker = self._worker
         now = self._worker.clock.now_ms()
@@ -138,7 +139,10 @@ class Runner:
         return min(wait, await self._run_if_due(item, state, order))
 
     def _find_order(self) -> Order | None:
-        """A process with a stuck job leaves the runs to the others, if there are any."""
+        """Return this process's position in the claim order, or None if it should not run the job.
+
+        A process whose job is stuck leaves the runs to other processes, if there are any.
+        """
         if not self._job.stuck:
             return self._worker.order(self.name)
         if self._job.stuck < STUCK_MAX and self._worker.is_needed(self.name):
@@ -151,12 +155,17 @@ class Runner:
         current = state.current
         noted = worker.keys.get(self._crashes_key)
         crashes = Crashes.of(state, None if noted is None else noted.value)
-        rank = (order.rank - state.failures) % order.processes  # a retry goes to the next one
+        # Rotate the order after each failure, so that another process gets the retry.
+        rank = (order.rank - state.failures) % order.processes
         if current is not None and current.ended is None and not crashes.is_over:
-            if wait := self._wait_for_turn(rank, now):  # many schedules crash together
+            # The attempt has crashed.  Wait for our turn to record that, because a dead process
+            # leaves many crashed schedules at once.
+            if wait := self._wait_for_turn(rank, now):
                 return wait
             if state.is_early and current.attempt == 1 and current.started > now:
-                await self._store(item, state.take_back())  # its process has ended meanwhile
+                # The process claimed the run in advance and died before starting it, so undo the
+                # claim instead of recording a crash.
+                await self._store(item, state.take_back())
             else:
                 await self._record_crash(item, state, current, crashes)
             return LOOK_SECONDS
@@ -182,10 +191,10 @@ class Runner:
         return LOOK_SECONDS
 
     def _lead(self, state: State) -> int:
-        """Return the milliseconds by which the next run is claimed early."""
+        """Return how many milliseconds before its due time the next run should be claimed."""
         if self._worker.count <= FEW_SCHEDULES or state.current is not None or state.former:
             return 0
-        # A frequent schedule would otherwise be claimed all the time.
+        # Claim at most half an interval early, or a frequent schedule would always be claimed.
         return max(0, min(EARLY_MS, (state.next - state.begun) // 2))
 
     def _wait_for_turn(self, rank: int, late_ms: int) -> float:
@@ -204,7 +213,7 @@ class Runner:
             self._runtime.log.error("a run of {name!r} is {error}", name=self.name, error=GIVEN_UP)
 
     async def _store(self, read: Item | None, state: State, also: Operations = ()) -> bool:
-        """Replace the state; return False if another process was faster."""
+        """Store ``state`` if the stored state still matches ``read``, and return whether it did."""
         name = self.name
         changes = [*put_state(self.name, state), *also]
         return (
@@ -241,17 +250,19 @@ class Runner:
         execution.trace(state.timetable)
         try:
             if state.is_early and not await self._until_due(execution, attempt.due):
-                # If this is lost, the next process takes the claim back.
+                # Undo the early claim.  If this request is lost, the next process undoes it.
                 await claim.release(State.take_back, lambda _: (), needs_lease=True)
                 return
             self._check(run)
             attempt = evolve(attempt, started=worker.clock.now_ms())
             record = partial(self._record, claim, attempt, crashes)
             await self._execute(execution, mark, record)
-        except GeneratorExit:  # in a forked child, for example, which must leave the lease alone
+        except GeneratorExit:  # for example in a forked child, which must not touch the lease
             raise
         except BaseException:
-            if lease is worker.lease:  # other schedules would renew the key of the run
+            # Give up the lease to remove the run's key.  Otherwise, the client's other schedules
+            # would keep renewing the lease, and the run would stay claimed.
+            if lease is worker.lease:
                 worker.lose_lease(f"{run.title} could not be recorded")
             raise
         if self._job.stuck:
@@ -286,14 +297,17 @@ class Runner:
         return self._result
 
     async def _until_due(self, execution: Execution, due: int) -> bool:
-        """Wait after an early claim; return whether the job should start."""
+        """Wait until a run that was claimed early is due, and return whether to start its job."""
         run = execution.run
-        if self._runtime.has_blocking_work:  # starting threads adds up if many jobs are due
+        # Start the job's thread in advance, because starting many threads at the due time would
+        # delay the jobs.
+        if self._runtime.has_blocking_work:
             threads = ReusedThreads(self._runtime._run_in_thread)
             threads.prepare(EARLY_MS / 1000)
             execution.in_thread = threads.run
         while (left := due - self._worker.clock.now_ms()) > 0:
-            if self._job.is_stopping or left > EARLY_MS:  # the clock was set back
+            # Give up if the worker is stopping, or if the clock was set back.
+            if self._job.is_stopping or left > EARLY_MS:
                 return False
             await self._changed.wait(left / 1000)
         self._check(run)
@@ -317,7 +331,11 @@ class Runner:
     async def _record(
         self, claim: ScheduleClaim, attempt: Attempt, crashes: Crashes, result: Result
     ) -> None:
-        """Store the outcome.  That needs no lease, as long as no other attempt has started."""
+        """Store the attempt's result, and release the claim.
+
+        A success or failure is stored even if the lease was lost, unless another attempt has
+        started.
+        """
         state = claim.state
         rules = self._job.options.rules
         ended = attempt.started + round(result.seconds * 1000)
@@ -344,7 +362,9 @@ class Runner:
             history = put_history(self.name, state, past)
             if result.exits:
                 return [*history, *self._put_crashes(crashes.one_more(ended))]
-            if is_noted or item.revision != claim.token:  # another process may have noted a crash
+            # Clear the crash record.  If the state has changed since the claim, another process may
+            # have written one that the watch has not reported yet.
+            if is_noted or item.revision != claim.token:
                 return [*history, delete_op(self._crashes_key)]
             return history
 

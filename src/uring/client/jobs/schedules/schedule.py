@@ -51,7 +51,7 @@ class Schedule(Service):
         options: Options,
     ) -> None:
         super().__init__(context)
-        added = len(history_key("", 0))  # as long as the other keys
+        added = len(history_key("", 0))  # no key of a schedule adds more to the name than this
         check_length("the name of a schedule", check_text("the name", name), added)
         self.name = check_name(name)
         self._timetable: Timetable | None = None
@@ -178,7 +178,10 @@ class Schedule(Service):
         await control.remove(self._context.calls, self.name)
 
     async def _steer(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Wait for a schedule that this client has just started, and has not stored yet."""
+        """Await ``call()``, and retry on NotFound if this client has just started the schedule.
+
+        A schedule is stored in the background, so it may not exist yet right after ``start()``.
+        """
         deadline = self._runtime.seconds() + self._context.timeout
         while True:
             try:

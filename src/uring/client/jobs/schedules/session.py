@@ -23,13 +23,13 @@ class Participant(Protocol):
     name: str
     _offer: Offer
     _order: Order | None
-    """The order by which it has planned its wait."""
+    """The claim order from which the schedule computed its current wait."""
 
     def _wake(self) -> None:
-        """Look at the keys again."""
+        """Make the schedule's runner check the stored keys again."""
 
     def _check_run(self) -> None:
-        """Notice whether the current run is lost."""
+        """Interrupt the current run if its claim or its lease has been lost."""
 
 
 class ScheduleSession(BatchingSession):
@@ -58,7 +58,9 @@ class ScheduleSession(BatchingSession):
     def _value(self) -> str:
         offers = self._offers()
         for each in offers.values() if self.clock.ahead else ():
-            each.since = min(each.since, self.clock.now_ms())  # or it would always be the newest
+            # Correct an offer that was timestamped by a clock running ahead.  Otherwise, its
+            # timetable would always count as the newest.
+            each.since = min(each.since, self.clock.now_ms())
         return encode(WorkerInfo(process_name(), offers, self.clock.ahead))
 
     def _on_keys(self, changed: Iterable[str]) -> None:
@@ -81,7 +83,7 @@ class ScheduleWorker(ScheduleSession):
         super().__init__(context, ttl, silent_for)
         self._kind = ttl, silent_for
         self._participants: dict[str, dict[Participant, bool]] = {}
-        """By name, each with whether it offers to run."""
+        """For each schedule name, maps its local runners to whether they offer to run it."""
 
     @classmethod
     def shared(cls, context: Context, ttl: float, silent_for: float | None) -> ScheduleWorker:
@@ -135,7 +137,7 @@ class ScheduleWorker(ScheduleSession):
         }
 
     async def _on_offers(self) -> None:
-        """Wake the schedules whose turn has come closer."""
+        """Wake each schedule that may have to act sooner, now that the claim order has changed."""
         runtime = self.runtime
         began = self.runtime.seconds()
         for count, each in enumerate(self._all(), 1):
@@ -144,7 +146,8 @@ class ScheduleWorker(ScheduleSession):
                 each._wake()
             if count % SLICE == 0:
                 await runtime.sleep(0)
-        # Processes often start or stop together, and this must not take all the time.
+        # Sleep for as long as this pass took.  Many processes often start or stop together, and
+        # reacting to each change would otherwise monopolize the event loop.
         await runtime.sleep(runtime.seconds() - began)
 
     def _on_keys(self, changed: Iterable[str]) -> None:
