@@ -31,7 +31,8 @@ class Assignment(FencedKey, Generic[Data]):
         super().__init__()
         self.name = name
         self.data = None  # type: ignore[assignment]  # set before the work is called
-        # The partition's token alone would stay the same if the item is removed and added again.
+        # Include the item's revision, so that the fencing token increases when the item is removed
+        # and added again.  The partition's token alone would stay the same.
         self.token = max(part.token, stored.revision)
         self._part = part
         self._stored = stored
@@ -79,10 +80,12 @@ class Assignment(FencedKey, Generic[Data]):
         return [self._part.fence, compare(self.key, "revision", self._stored.revision)]
 
     async def _confirm(self) -> None:
-        """Raise LockLost unless the token is smaller than that of the partition's next owner.
+        """Raise LockLost unless this item's fencing token is lower than any later owner's will be.
 
-        If the lease was revoked, this worker can see a new item before it hears of its loss.  The
-        next owner would then hold that item with the same token, which is the item's revision.
+        If the lease was revoked, this worker can see a new item before it learns that it has lost
+        the partition.  Its token would be the item's revision, and the next owner could get the
+        same token.  So if the item is newer than the partition's token, check that this worker
+        still owns the partition.
         """
         if self.token > self._part.token:
             found = await self._calls.get(self._part.key, detail=True)
@@ -97,5 +100,6 @@ class Assignment(FencedKey, Generic[Data]):
 
     def _lose(self, reason: str) -> None:
         if self._loss is None:
-            self._on_loss()  # first, because in Twisted the work may finish within the next call
+            # Call this first, because with Twisted the work can finish inside super()._lose().
+            self._on_loss()
         super()._lose(reason)

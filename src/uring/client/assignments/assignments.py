@@ -88,7 +88,8 @@ class Assignments(Generic[Data]):
         self.name = name
         self._context = context
         self._keys = Keys(name)
-        # With any other number, each partition would have to watch the items of many others.
+        # Round the count up to a power of two.  Each partition's items then share a key prefix of
+        # their own, so a partition does not have to watch other partitions' items.
         self._count = 1 << (check_number("count", count, 1, COUNT_MAX) - 1).bit_length()
         self._worker = worker
         self._grace = grace
@@ -99,7 +100,7 @@ class Assignments(Generic[Data]):
         self._background: BackgroundWorker | None = None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """A copy is the same set, and is not running."""
+        """Copy or pickle only the set's name and options, so that the copy is not running."""
         options = self._count, self._worker, self._grace, self._data_type.kind
         return Assignments, (self._context, self.name, *options)
 
@@ -110,7 +111,8 @@ class Assignments(Generic[Data]):
     @property
     def partitions(self) -> Partitions:
         """The underlying :class:`Partitions`, which you can use to drain this worker or resize."""
-        if self._is_running and self._context.runtime.has_ended(self._running_in):  # after a fork
+        # A forked child inherits the parent's running state, so reset it.
+        if self._is_running and self._context.runtime.has_ended(self._running_in):
             self._partitions = self._new_partitions()
             self._is_running = False
         return self._partitions
@@ -178,7 +180,7 @@ class Assignments(Generic[Data]):
     async def owner(self, name: str) -> Owner | None:
         """Return the :class:`Owner` of the item ``name``, or None if it is unowned or missing."""
         item = await self._context.calls.get(self._keys.item(check_item_name(name)), detail=True)
-        with suppress(NotFound):  # no worker has started yet
+        with suppress(NotFound):  # raised if no worker has ever started
             if item is not None and (owner := await self.partitions.owner(name)):
                 return evolve(owner, token=max(owner.token, item.revision))
         return None
@@ -233,7 +235,7 @@ class Assignments(Generic[Data]):
             self._check_idle()
 
         async def serve() -> None:
-            if self.partitions._is_stopping:  # an earlier stop() does not apply to this call
+            if self.partitions._is_stopping:  # discard a stop() from before this start()
                 self._partitions = self._new_partitions()
             await self._serve(work, stop_within, max_items)
 
@@ -259,7 +261,7 @@ class Assignments(Generic[Data]):
         check_number("max_items", max_items, 1)
         partitions = self.partitions
         self._check_idle()
-        if partitions._joining is not None:  # it has run before
+        if partitions._joining is not None:  # a Partitions object that has run cannot be reused
             partitions = self._partitions = self._new_partitions()
         report = partial(report_item, self._context.tracers, self.name)
         shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type, report)
@@ -285,6 +287,6 @@ def check_item_name(name: str) -> str:
 
 
 def encode_item(data: Any) -> str:
-    """Return the same text for equal data, in whichever order its dictionaries were built."""
+    """Encode an item's data as JSON with sorted keys, so that equal data gives equal text."""
     record = Record(json_text.decode(encode_data(data)))
     return msgspec.json.encode(record, order="deterministic").decode()

@@ -25,7 +25,7 @@ class ErrorStore:
         self._runtime = part._runtime
         self._pending: dict[str, tuple[Item, str | None]] = {}
         self._stored: set[str] | None = None
-        """The keys that may exist, including those of previous owners; None until they are read."""
+        """The error keys that may exist, including any from previous owners; None until read."""
         self._changed = Condition(self._runtime)
         self._writing: Cancellable | None = None
 
@@ -71,7 +71,7 @@ class ErrorStore:
             await self._write(item, put_op(key, Failure(error).encode()))
         elif key in self._stored and await self._write(item, delete_op(key)):
             self._stored.discard(key)
-        if self._pending[key] == (item, error):  # no newer one has come meanwhile
+        if self._pending[key] == (item, error):  # keep a newer error that arrived during the write
             del self._pending[key]
 
     async def _write(self, item: Item, operation: dict[str, Any]) -> bool:

@@ -20,9 +20,8 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LOAD_SECONDS = 15.0
-"""A partition whose items have not arrived after this time is reported.  A watch waits silently
-for as long as no node has room for it.
-"""
+"""How long a partition's items may take to load before that is reported as a problem.  The watch
+itself raises no error while it waits for a node with spare capacity."""
 
 
 class Follower:
@@ -35,7 +34,7 @@ class Follower:
         self._errors = ErrorStore(keys, part)
         self._items: dict[str, Item] = {}
         self._runners: dict[str, Runner] = {}
-        """A runner stays here until its work has finished, and the item's next one waits."""
+        """The runners by item name.  A changed item restarts only after its old runner exits."""
         self._is_stopping = False
         self._loading: Cancellable | None = None
         self._changed = Condition(self._runtime)
@@ -46,7 +45,8 @@ class Follower:
         self._loading = self._runtime.call_later(LOAD_SECONDS, report)
         try:
             await self._follow()
-        except (Exception, self._runtime.Cancelled) as error:  # GeneratorExit allows no await
+        # Exclude GeneratorExit, because a coroutine that is being closed cannot await.
+        except (Exception, self._runtime.Cancelled) as error:
             if isinstance(error, UringError):
                 self._part._set_failing(f"its items cannot be watched: {error}")
             await self._stop()
@@ -69,15 +69,17 @@ class Follower:
         while True:
             async with FollowedKeys(self._context, prefix) as changes:
                 async for found, changed in changes:
-                    # A node that is behind would show items that the previous owner saw removed or
-                    # changed.  Catching up would then restart them without a greater token.
+                    # Reconnect if the node is lagging.  It could show items that the previous owner
+                    # already saw removed or changed.  Once the node caught up, the changed items
+                    # would restart without a higher fencing token.
                     if changes.revision < self._part.token:
                         break
                     self._note_loaded()
                     for key in changed:
                         self._update(key, found.get(key))
                     if self._part._loss is not None:
-                        return  # Twisted cannot cancel a coroutine while it is running
+                        # Return explicitly, because Twisted cannot cancel a running coroutine.
+                        return
                 else:
                     return  # the client was closed
             await self._runtime.sleep(RETRY_SECONDS)
@@ -90,14 +92,14 @@ class Follower:
         if item is not None:
             self._items[name] = item
             if before is not None and before.revision == item.revision:
-                return  # all keys were read again
+                return  # the item is unchanged; the watch only reloaded its keys
         if name in self._runners:
             self._runners[name].item._lose("it was removed" if item is None else "it has changed")
         elif item is not None:
             self._start(name, item)
 
     def _start(self, name: str, item: Item) -> None:
-        self._errors.start()  # only now, because many partitions have no item
+        self._errors.start()  # started lazily, because many partitions have no items
         runner = Runner(self._work, self._part, name, item, partial(self._report, name))
         self._runners[name] = runner
         self._runtime.start(runner.serve(), partial(self._finished, name))
@@ -115,7 +117,10 @@ class Follower:
             self._errors.report(name, self._items[name], error)
 
     async def _stop(self) -> None:
-        """Stop all work, and wait for it even if this is cancelled: the partition moves next."""
+        """Stop the work on all items, and wait for it to finish, even if this task is cancelled.
+
+        The wait is essential, because the partition can move to another worker afterwards.
+        """
         self._is_stopping = True
         reason = str(self._part._loss or "its changes cannot be watched")
         for runner in list(self._runners.values()):

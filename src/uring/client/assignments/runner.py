@@ -33,7 +33,7 @@ STUCK = "the function is still running after losing the item"
 
 
 class _NoRoom(Exception):
-    """The worker serves ``max_items`` items."""
+    """Raised when an item cannot start because the worker already runs ``max_items`` items."""
 
 
 @define(eq=False)
@@ -46,7 +46,7 @@ class Work:
     on_exit: Callable[[SystemExit], None]
     data_type: DataType
     on_error: Callable[[str, BaseException], None]
-    """Called with an item's name, if its work raises a different error than before."""
+    """Called with the item's name and the exception, unless the item's last error was the same."""
     _running: int = field(default=0, init=False)
     _has_warned: bool = field(default=False, init=False)
 
@@ -60,7 +60,7 @@ class Work:
             self._running -= 1
 
     def _refusal(self) -> _NoRoom:
-        """Return the error for an item beyond the limit.  There may be many, so log only one."""
+        """Return the error for an item beyond ``max_items``.  Log only the first such error."""
         remedy = "start more workers, or raise max_items"
         if self.runtime.has_blocking_work:
             remedy = f"each needs a thread, so use the asyncio client, {remedy}"
@@ -141,7 +141,11 @@ class Runner:
         await self._work.call(self.item)
 
     def _fail(self, text: str | None, error: BaseException | None = None) -> None:
-        """Report an error.  Thousands of items may keep failing, so a recurring one is quieter."""
+        """Log and store an error from the item's work.
+
+        A repeat of the previous error is logged only at info level, because thousands of items may
+        keep failing.
+        """
         log = self._runtime.log
         title = self.item.title
         if text == self._error:
@@ -172,12 +176,16 @@ class Runner:
             self._report(None)
 
     def _limit_stop(self) -> None:
-        """Name work that ignores its loss, before ``stop_within`` kills the process."""
+        """Start the timeouts for the work to stop, after its item was lost.
+
+        Work that keeps running is first reported as stuck, so that the log names the item before
+        ``stop_within`` kills the process.
+        """
         part = self._part
         seconds = STUCK_SECONDS
         if part.stop_within is not None:
             seconds = min(seconds, part.stop_within / 2)
-            if part._loss is None:  # otherwise, the partition has set this limit
+            if part._loss is None:  # a lost partition has already started its own kill timeout
                 self._stop_limits.enter_context(part._killed_after(part.stop_within))
         self._stop_limits.callback(self._runtime.call_later(seconds, self._report_stuck).cancel)
 

@@ -26,10 +26,10 @@ class RateLimited(Exception):
         self.name = check_text("the name of a rate limit", name)
         self.retry_after = check_seconds("retry_after", retry_after, 0, RETRY_SECONDS_MAX)
         self._interval = interval
-        """The seconds that the call costs; 0 if the program has created this exception itself."""
+        """The refused call's cost in seconds, or 0 if user code created this exception."""
         self._wait = 0.0
         self._next_slot_in = self.retry_after
-        """Like ``retry_after``, but without the callers that wait in this process."""
+        """Like ``retry_after``, but ignoring the other callers queued in this process."""
 
     def __str__(self) -> str:
         return f"the rate limit {self.name!r} is exhausted; retry in {self.retry_after:.3f} s"

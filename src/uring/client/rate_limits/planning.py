@@ -1,4 +1,7 @@
-"""Decides which of a client's waiting callers get a slot, and which cannot get one in time."""
+"""Decides which of a client's waiting callers get a slot, and which cannot get one in time.
+
+A *slot* is the time at which the rate limit allows a call.
+"""
 
 from __future__ import annotations
 
@@ -13,30 +16,31 @@ from uring.core.recipes.rate_limits import ROUNDING_SECONDS, Call, State
 from uring.utils.runtime.base import Condition
 
 BACKDATE_SECONDS_MAX = 0.1
-"""When a write is retried after a conflict, its slots may be backdated by this many seconds."""
+"""The maximum number of seconds by which slots are backdated when a conflicting write is
+retried."""
 
 
 class Slot(NamedTuple):
-    """A call that has been counted against the limit."""
+    """A reservation for one call, which has been counted against the rate limit."""
 
     call: Call
     wall: float
     due: float
-    """The time of the call on the monotonic clock."""
+    """The time at which the call is allowed, on the monotonic clock."""
     is_delayed: bool
-    """Whether it was reserved in advance, so that a pause may have begun since."""
+    """Whether the slot was reserved in advance.  If so, the limit may have been paused since."""
 
 
 @define(eq=False)
 class Waiter:
-    """A call of ``acquire``.  Its times are on the monotonic clock."""
+    """A caller that is waiting in ``acquire``.  All its times are on the monotonic clock."""
 
     call: Call
     wait: float
     since: float
     changed: Condition
     expected: float = -math.inf
-    """The estimated time of its slot."""
+    """The estimated time at which the rate limit will allow this call."""
     slot: Slot | None = None
     error: Exception | None = None
     has_left: bool = False
@@ -51,7 +55,7 @@ class Waiter:
 
 
 class Plan(NamedTuple):
-    """The slots that one transaction reserves, and the state that it leaves behind."""
+    """The slots that one transaction reserves, and the rate limit's resulting state."""
 
     slots: dict[Waiter, Slot]
     state: State
@@ -61,7 +65,7 @@ class Plan(NamedTuple):
 
 
 class Round(NamedTuple):
-    """The work for one transaction."""
+    """The input for one transaction: the callers that need a slot, and the slots to refund."""
 
     waiters: Sequence[Waiter]
     unused: Sequence[Slot]
@@ -70,7 +74,10 @@ class Round(NamedTuple):
     """The time of the last slot that this client has reserved."""
 
     def plan(self, state: State, now: Now) -> tuple[State, Plan]:
-        """Refund the unused slots, and reserve those within the horizon, in order of arrival."""
+        """Refund the unused slots, and reserve slots for the waiters in order of arrival.
+
+        A slot can be reserved only shortly before its time, so later waiters may get none yet.
+        """
         for slot in sorted(self.unused, key=lambda each: each.wall, reverse=True):
             state = state.refund(now.wall, slot.call, slot.wall)
         earliest = now.wall - min(now.monotonic - self.began, BACKDATE_SECONDS_MAX)
@@ -95,7 +102,10 @@ class Round(NamedTuple):
         return state, Plan(slots, state, now, now.to_monotonic(retry_at))
 
     def forecast(self, plan: Plan) -> list[Waiter]:
-        """Set ``expected`` for the waiters without a slot, and return those that must give up."""
+        """Estimate when each waiter that got no slot in ``plan`` will get one.
+
+        Sets each waiter's ``expected``, and returns the waiters that would miss their deadline.
+        """
         now = plan.now
         state = plan.state
         waiters = [each for each in self.waiters if each.needs_slot and each not in plan.slots]
@@ -116,5 +126,9 @@ def _gives_way_until(state: State, now: Now, waiter: Waiter) -> float | None:
 
 
 def _is_too_late(time: float, now: Now, waiter: Waiter) -> bool:
-    """A slot that is free now is never too late: ``wait`` does not limit the time of requests."""
+    """Return whether a slot at ``time`` misses the waiter's deadline.
+
+    A slot that is available now is never too late, because ``wait`` limits only the wait for the
+    rate limit, not the time that requests take.
+    """
     return time > max(now.wall, now.to_wall(waiter.deadline)) + ROUNDING_SECONDS

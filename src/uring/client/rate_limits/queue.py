@@ -1,7 +1,8 @@
-"""The callers of one client that wait for a rate limit.
+"""Queues the callers in one client that are waiting for a rate limit.
 
-They wait here, where leaving costs nothing, until their slots are within the horizon.  A slot that
-its caller does not use goes to the next caller, or is refunded.
+A caller's *slot*, the time at which its call is allowed, is reserved in the cluster only shortly
+before that time.  Until then, the caller waits in this local queue, which it can leave at no cost.
+An unused slot goes to the next caller, or is refunded.
 """
 
 from __future__ import annotations
@@ -20,21 +21,23 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 LATE_SECONDS = 0.25
-"""A caller that is this late for its slot, as after a failover, exchanges it for a new one."""
+"""A caller that misses its slot by this many seconds, as after a failover, must get a new slot."""
 LATE_SHARE = 0.01
-"""With a slow limit, a caller may instead be late by this share of the time between two calls."""
+"""The allowed lateness as a fraction of the interval between calls, if that exceeds
+LATE_SECONDS."""
 JITTER_SECONDS = 0.02
-"""Calls may catch up by this much, or each timer that fires late would lower the rate."""
+"""How many seconds of delay later calls may make up for.  Without this allowance, every sleep that
+ends late would lower the achieved rate."""
 ROUND_SECONDS_MIN = 0.05
-"""While callers only wait, the slots of this many seconds are reserved together."""
+"""The minimum interval between reservation transactions, unless a caller arrives or leaves."""
 ROUND_SECONDS_MAX = 30.0
-"""The state is read at least this often, because a refund can bring a slot forward."""
+"""The maximum interval between reads of the limit's state, since a refund can free a slot early."""
 CLOSE_SECONDS = 2.0
 """How long a client that is closing waits for its refunds."""
 
 
 class Queue:
-    """The callers of one limit.  When all have left, the next caller creates a new queue."""
+    """One client's queue of callers waiting for a rate limit.  It is discarded once empty."""
 
     def __init__(self, context: Context, name: str) -> None:
         self._runtime = context.runtime
@@ -44,7 +47,7 @@ class Queue:
         self._waiters: dict[Waiter, None] = {}
         self._unused: list[Slot] = []
         self._returned = State()
-        """Counts the calls at the times at which they returned, on the monotonic clock."""
+        """A local limiter state on the monotonic clock, which spaces out returns from acquire()."""
         self._last_due = -math.inf
         self._needs_round = False
         self._is_in_round = False
@@ -62,7 +65,10 @@ class Queue:
     # -- in the caller's task --------------------------------------------------------------------
 
     async def acquire(self, call: Call, wait: float) -> Slot:
-        """Return at the time of a slot, or raise RateLimited if that is beyond ``wait`` seconds."""
+        """Wait until the limit allows ``call``, and return its slot.
+
+        Raises RateLimited if that would take more than ``wait`` seconds.
+        """
         waiter = Waiter(call, wait, self._runtime.seconds(), Condition(self._runtime))
         self._waiters[waiter] = None
         tolerance = max(LATE_SECONDS, LATE_SHARE * call.interval)
@@ -72,10 +78,10 @@ class Queue:
                 if not (slot.is_delayed and await self._storage.is_paused(self._name)):
                     if await self._pace(call, slot.due + tolerance):
                         break
-                    tolerance *= 2  # or a process that is always slow would get nothing
+                    tolerance *= 2  # otherwise, a process that is always slow never succeeds
                 waiter.slot = None
                 self._unused.append(slot)
-        except GeneratorExit:  # the loop has ended, or belongs to the parent process
+        except GeneratorExit:  # the event loop has stopped, or this is a forked child
             raise
         except BaseException:
             self._leave(waiter)
@@ -90,13 +96,16 @@ class Queue:
             if waiter.slot is None:
                 await waiter.changed.wait()
             elif (delay := waiter.slot.due - self._runtime.seconds()) > ROUNDING_SECONDS:
-                await waiter.changed.wait(delay)  # it may get an earlier slot
+                await waiter.changed.wait(delay)  # woken early if it is given an earlier slot
             else:
                 return waiter.slot
         raise waiter.error
 
     async def _pace(self, call: Call, latest: float) -> bool:
-        """Keep late callers from returning together.  Return False if ``latest`` is too soon."""
+        """Wait until ``call`` fits the rate locally, so that late callers do not return in a burst.
+
+        Returns False if the call cannot be made by the time ``latest``.
+        """
         while True:
             now = self._runtime.seconds()
             before = self._returned.at_rate(now, call.interval)
@@ -118,7 +127,11 @@ class Queue:
             self._changed.notify()
 
     def _pass_on(self, slot: Slot) -> None:
-        """Move each later caller up by one slot, because only the last can be refunded in full."""
+        """Give an unused ``slot`` to the next caller, and move each later caller up by one slot.
+
+        The slot that is left over is refunded.  It should be the latest one, because only the
+        latest reservation can be refunded in full.
+        """
         now = self._runtime.seconds()
         spare: Slot | None = slot._replace(is_delayed=True)
         moved = []
@@ -165,7 +178,8 @@ class Queue:
         """Reserve and refund slots in one transaction, and return the time of the next round."""
         waiters = [each for each in self._waiters if each.needs_slot]
         work = Round(waiters, self._unused, self._runtime.seconds(), self._last_due)
-        self._unused = []  # never retried, because a refund that failed may still have been applied
+        # Never retry these refunds, because a request that fails may still have been applied.
+        self._unused = []
         self._needs_round = False
         if not work.waiters and not work.unused:
             return math.inf
@@ -205,7 +219,10 @@ class Queue:
         return refusal
 
     def _fail(self, error: Exception) -> float:
-        """Fail the callers whose turn has come; the others may outlast the outage."""
+        """Fail the callers whose expected slot time has passed, and return when to retry.
+
+        The other callers keep waiting, because the outage may end before their slots are due.
+        """
         now = self._runtime.seconds()
         retry_at = math.inf
         for waiter in [each for each in self._waiters if each.needs_slot]:
@@ -217,5 +234,5 @@ class Queue:
         return retry_at
 
     async def _abandon(self) -> None:
-        await self._runtime.sleep(0)  # callers that were just cancelled leave first
+        await self._runtime.sleep(0)  # let callers that were just cancelled return their slots
         await self._changed.until(lambda: not self._unused and not self._is_in_round, CLOSE_SECONDS)

@@ -68,7 +68,8 @@ class RateLimit:
         if check_number("cost", cost, 1) > self._burst:
             raise InvalidValue(f"cost={cost} can never be granted with burst={self._burst}")
         wait = check_timeout("wait", wait)
-        granted = granted_limits.get(set())  # now, while a blocking call is in the job's thread
+        # Read this before the first await, while a blocking call is still in the job's thread.
+        granted = granted_limits.get(set())
         await self._acquire(cost, math.inf if wait is None else wait)
         granted.add(self.name)
 
@@ -77,7 +78,7 @@ class RateLimit:
         return await Queue.of(self._context, self.name).acquire(call, wait)
 
     async def _refund(self, slot: Slot) -> None:
-        """Take back a call that was granted, but was not made."""
+        """Return the capacity of a granted ``slot`` to the limit, because the call was not made."""
 
         def refund(state: State, now: Now) -> tuple[State, None]:
             return state.refund(now.wall, slot.call, slot.wall), None
@@ -86,7 +87,7 @@ class RateLimit:
 
     @property
     def _identity(self) -> tuple[str, float, int]:
-        """Equal for objects that stand for the same limit at the same rate."""
+        """A hashable value that is equal for limits with the same name, rate and burst."""
         return self.name, self._interval, self._burst
 
     async def pause(self, seconds: float | timedelta) -> None:
@@ -100,7 +101,7 @@ class RateLimit:
 
 
 async def join_queue(context: Context, refusal: RateLimited) -> float:
-    """Return the seconds after which a job that a rate limit has refused should try again."""
+    """Register a job that a rate limit has refused, and return the seconds until its retry."""
 
     def postpone(state: State, now: Now) -> tuple[State, float]:
         slot = now.wall + refusal._next_slot_in

@@ -37,7 +37,7 @@ CLOCK_ERROR_SECONDS_MAX = 1.0
 RECHECK_SECONDS = 10
 CACHED_MAX = 1000
 OVERTAKING_MAX = 16
-"""A write still succeeds if other processes have made up to this many reservations meanwhile."""
+"""How many reservations other processes can make between a read and a write without a conflict."""
 
 
 class Now(NamedTuple):
@@ -52,7 +52,7 @@ class Now(NamedTuple):
 
 
 class _Key(NamedTuple):
-    """The key of a limit; its version is 0 if it does not exist."""
+    """The value and version of a rate limit's key.  The version is 0 if the key does not exist."""
 
     value: Value = ""
     version: int = 0
@@ -65,7 +65,7 @@ class _Key(NamedTuple):
 
 class _Plan(NamedTuple):
     state: State | None
-    """The state to store; None if the requests change nothing."""
+    """The state to store, or None if the updates change nothing."""
     results: list[Any]
 
 
@@ -88,7 +88,7 @@ class Storage:
         self._waiting: dict[str, list[_Request]] = {}
         self._cached: dict[str, _Key] = {}
         self._leases: dict[int, tuple[int, float]] = {}
-        """By their TTL: leases that are never renewed, and the times until which they last."""
+        """Maps a TTL to a shared lease's ID and expiry time.  These leases are never renewed."""
         self._origin: float | None = None
         self._compared_at: float | None = None
 
@@ -120,7 +120,8 @@ class Storage:
                 self._waiting[name].clear()
                 try:
                     await self._apply(name, batch)
-                except Exception as error:  # the other requests would wait for the same timeout
+                # Fail all queued updates, which would hit the same timeout.
+                except Exception as error:
                     for each in (*batch, *self._waiting[name]):
                         if not each.future.done():
                             each.future.set_exception(copy(error))
@@ -131,7 +132,8 @@ class Storage:
         await self._compare_clocks()
         is_read = False
         for calls in self._context.calls._tries(f"the rate limit {name!r}"):
-            batch = [each for each in batch if not each.future.done()]  # the others were cancelled
+            # Skip the requests that were cancelled.
+            batch = [each for each in batch if not each.future.done()]
             key = self._cached.get(name, _Key())
             now = self._now()
             plans = _plan(key, [each.update for each in batch], now)
@@ -140,7 +142,9 @@ class Storage:
                 done = await self._write(calls, name, key, plans, now)
             elif is_read:
                 done = plans[0]
-            else:  # a refusal must not rest on a stale copy
+            # Nothing would be written, as for a refused call.  Refresh the cached state first,
+            # because it may be stale.
+            else:
                 await self._read(calls, name)
             if done is not None:
                 for each, result in zip(batch, done.results, strict=True):
@@ -157,7 +161,10 @@ class Storage:
     async def _write(
         self, calls: KeyCalls, name: str, read: _Key, plans: list[_Plan], now: Now
     ) -> _Plan | None:
-        """Return the plan that has applied, or None after a conflict."""
+        """Write the planned state.  Return the plan that took effect, or None after a conflict.
+
+        ``plans`` has one plan for each version of the key at which the write may succeed.
+        """
         key = PREFIX + name
         state = plans[0].state
         end = read.version + len(plans)
@@ -170,7 +177,7 @@ class Storage:
         value = state.encode()
         try:
             done = await calls._txn(conditions, [put_op(key, value, lease)], [get_op(key)])
-        except Conflict:  # somebody has revoked the lease, or this is another cluster
+        except Conflict:  # the cached lease was revoked, or belongs to another cluster
             self._leases.clear()
             return None
         with parsing(done, "the result of a transaction"):
@@ -187,7 +194,10 @@ class Storage:
             del self._cached[next(iter(self._cached))]
 
     async def _lease(self, calls: KeyCalls, seconds: float) -> int:
-        """Return a lease that outlasts ``seconds``, and then deletes the idle key."""
+        """Return a lease that lasts longer than ``seconds``, or 0 if that would be too long.
+
+        The limit's key is attached to the lease, so the key is deleted once the limit is idle.
+        """
         needed = max(0.0, seconds) + IDLE_SECONDS
         now = self._runtime.seconds()
         ttl = 2 ** math.ceil(math.log2(needed) + 1)
@@ -202,7 +212,7 @@ class Storage:
     # -- the clock -------------------------------------------------------------------------------
 
     async def _compare_clocks(self) -> None:
-        """Read the cluster's time at first, and again while the own clock differs from it."""
+        """Read the cluster's time on first use, and periodically while the local clock is wrong."""
         last = self._compared_at
         now = self._runtime.seconds()
         if last is None or (now > last + RECHECK_SECONDS and self._correction()):
@@ -221,7 +231,12 @@ class Storage:
 
 
 def _plan(key: _Key, updates: Sequence[Update[Any]], now: Now) -> list[_Plan]:
-    """Return a plan for the known version of the key, and for the next ones that store the same."""
+    """Apply ``updates`` to the state in ``key``, and return one plan per acceptable key version.
+
+    The first plan is for the version that was read.  Other processes may increase the version by
+    reserving calls before our write arrives.  So further plans cover the following versions, for as
+    long as they would store the same value.
+    """
     stored = State.decode(key.value) or State()
 
     def plan(version: int) -> _Plan:
