@@ -27,9 +27,27 @@ class AssignmentsTests(BrowserTestCase):
         await self.until_in(page, "#assignments", name, "served", "web-1")
         await page.until("document.querySelector('.map')?.offsetHeight === 0")
         await self.search(page, "missing")
-        await self.until_in(page, "#assignments", "There is no item missing.")
+        await self.until_in(page, "#assignments", "No item's name contains “missing”.")
         await self.search(page, name)
         await self.until_in(page, "#assignments", name, "served", "web-1")
+
+    async def test_every_item_is_reached_by_paging_and_found_by_a_part_of_its_name(self):
+        address = (await self.formed(1)).servers[0].address
+        shops = self.client(address).assignments("shops", 2)
+        names = [f"Shop-{number}.example" for number in range(260)]  # more than one request lists
+        for name in names:
+            await shops.add(name)
+        page = await self.opened(address)
+        rows = "[...document.querySelectorAll('#assignments tbody tr')].map((e) => e.dataset.key)"
+        seen = []
+        for number in range(1, 23):
+            await self.until_in(page, "#assignments", f"Page {number} of 22")
+            seen += await page.evaluate(rows)
+            await page.click("[aria-label='Next page of shops']")
+        self.assertCountEqual(seen, names)
+        await self.search(page, "shop-25")
+        await page.until(f"{rows}.length === 11")
+        self.assertCountEqual(await page.evaluate(rows), [names[25], *names[250:]])
 
     async def test_a_worker_without_a_name_appears_by_host_and_process(self):
         address = (await self.shared(1)).servers[0].address
