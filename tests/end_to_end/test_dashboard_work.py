@@ -109,7 +109,7 @@ class WorkTests(BrowserTestCase):
         page = await self.opened(cluster.servers[0].address)
         await page.look_like(*PHONE)
         await self.until_in(page, "#schedules", "export", "3 attempts in a row", "next attempt in")
-        text = await self.until_in(page, "#timers", f"{EVIL} has failed: OSError: no route")
+        text = await self.until_in(page, "#timers", f"{EVIL} was given up: OSError: no route")
         self.assertIn("3 waiting 0 running 2 late 0 retrying 1 given up", " ".join(text.split()))
         self.assertIn("Late by up to 5 min: no worker runs them.", text)
         await self.until_in(page, "#health", "3 problems")

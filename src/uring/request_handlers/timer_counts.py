@@ -9,6 +9,7 @@ derived from the current time.
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -87,7 +88,8 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
     running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
     problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
-    retrying, given_up = await compute(engine, partial(_prospects, failed), is_large)
+    states = await compute(engine, partial(_prospects, keys, failed), is_large)
+    state_counts = Counter(states.values())
     unkeyed = list(_due_times(keys, first))
     next_times = [start for start, _ in (*unkeyed, *interrupted)]
     next_times += [] if keyed.next is None else [keyed.next]
@@ -122,14 +124,17 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         "running": runs.count - len(interrupted),
         "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
         "failed": all_failed.count - harmless,
-        "retrying": retrying,
-        "given_up": given_up,
+        "retrying": state_counts["retrying"],
+        "given_up": state_counts["given_up"],
         "crashing": len(problems["crashing"]),
         "hanging": len(problems["hanging"]),
         "histories": histories.count,
         "clocks_ahead": _clocks_ahead(workers),
         "examples": {
-            kind: [{"timer": timer, "detail": found[timer]} for timer in [*found][:EXAMPLES_MAX]]
+            kind: [
+                {"timer": timer, "detail": found[timer], "state": states.get(timer)}
+                for timer in [*found][:EXAMPLES_MAX]
+            ]
             for kind, found in problems.items()
         },
     }
@@ -222,11 +227,17 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
     return problems, len(failed.items) - sum(map(len, problems.values()))
 
 
-def _prospects(failed: RangeResult) -> tuple[int, int]:
-    """Return how many failed timers will be retried, and how many have been given up."""
-    failures = [each for each in map(Failure.of, failed.items) if each]
-    retrying = sum(not (each.failed or each.moved_on) for each in failures)
-    return retrying, sum(each.failed for each in failures)
+def _prospects(keys: Keys, failed: RangeResult) -> dict[str, str]:
+    """Return "retrying" or "given_up" for each failed timer's name.
+
+    A recurring timer that has moved on to its next run is in neither state, and is omitted.
+    """
+    states = {}
+    for item in failed.items:
+        failure = Failure.of(item)
+        if failure and (failure.failed or not failure.moved_on):
+            states[_name(item, keys.failed)] = "given_up" if failure.failed else "retrying"
+    return states
 
 
 async def _blocking(

@@ -52,6 +52,11 @@ class StatusTests(SteeringTestCase):
         self.assertEqual(await self.counts("failed", "retrying", "given_up"), [3, 1, 1])
         *_, finding = check_timers(await self.read("/timers"))
         self.assertIn("(1 retrying, 1 given up)", finding.text)
+        examples = (await self.read("/timers/mail"))["examples"]["failed"]
+        self.assertEqual(
+            {each["timer"]: each["state"] for each in examples},
+            {"given up": "given_up", "hourly": None, "retrying": "retrying"},
+        )
         self.assertEqual(await self.names(state="retrying"), ["retrying"])
         self.assertEqual(await self.names(state="given_up"), ["given up"])
 

@@ -11,12 +11,13 @@ import { read } from "./requests.js";
 const FEW = 6;
 const ERROR_CHARACTERS = 200;
 
-export function problemsOf({ overdue, running, processes, last, paused, crashes, crashing, hanging }) {
+export function problemsOf({ overdue, running, processes, last, paused, crashes, crashing, hanging, retry_at: retryAt }) {
   const reason = running ? `the previous run has not finished${hanging ? ", and may be stuck" : ""}` : processes ? "its processes have not started it" : "no process runs it";
+  const failure = retryAt || running?.attempt > 1 ? "The job is retrying. Its last attempt failed" : "The last run has failed";
   return [
     crashing && !paused && `The job is crashing: its process has died in ${whole(crashes)} attempts in a row.`,
     overdue && !(crashing && running) && `Overdue by ${duration(overdue)}: ${reason}.`,
-    last?.error && !paused && `The last run has failed in ${shortened(last.process)}: ${shortened(last.error, ERROR_CHARACTERS)}`,
+    last?.error && !paused && `${failure} in ${shortened(last.process)}: ${shortened(last.error, ERROR_CHARACTERS)}`,
   ].filter(Boolean);
 }
 

@@ -12,16 +12,23 @@ const FEW = 6;
 const SHOWN_MAX = 50;
 const EXAMPLES = 2;
 const ERROR_CHARACTERS = 200;
-const VERBS = { crashing: "crashes", hanging: "hangs", failed: "has failed" };
+const VERBS = { crashing: "crashes", hanging: "hangs", failed: "failed in an earlier run" };
+const VERBS_OF_FAILED = { retrying: "is retrying", given_up: "was given up" };
 
 export function latenessOf({ late, overdue, workers, unserved }) {
   const reason = !workers ? "no worker runs them" : unserved ? "the workers are too old for concurrency keys" : "the workers cannot keep up";
   return late > 0 && `Late by up to ${duration(overdue)}: ${reason}.`;
 }
 
+const givenUpFirst = (one, other) => (other.state === "given_up") - (one.state === "given_up");
+
+function exampleText(kind, { timer, detail, state }) {
+  const verb = kind === "failed" && state ? VERBS_OF_FAILED[state] : VERBS[kind];
+  return `${shortened(timer)} ${verb}: ${shortened(detail, ERROR_CHARACTERS)}`;
+}
+
 function problemsOf(set) {
-  const named = Object.entries(VERBS).map(([kind, verb]) => set.examples[kind].slice(0, EXAMPLES)
-    .map(({ timer, detail }) => `${shortened(timer)} ${verb}: ${shortened(detail, ERROR_CHARACTERS)}`));
+  const named = Object.keys(VERBS).map((kind) => set.examples[kind].toSorted(givenUpFirst).slice(0, EXAMPLES).map((each) => exampleText(kind, each)));
   return [set.late ? [latenessOf(set)] : [], ...named].filter((texts) => texts.length);
 }
 
