@@ -53,7 +53,7 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#timer-list", "webhooks", "Late by up to 15 min")
         await page.click("#timer-list li:first-child a")
         await page.click("#set-actions [aria-label='Pause webhooks']")
-        await self.confirm(page, "Pause the timers of webhooks?")
+        await self.confirm(page, "Pause the timers of webhooks?", "Back")
         await self.until_in(page, "#one-set", "This set was paused at", "1 due timer waits")
         await page.type("#cancel-prefix", "tenant/7/")
         await page.click("#cancel-action button")
@@ -74,7 +74,7 @@ class SetPageTests(BrowserTestCase):
         await page.look_like(*PHONE)
         await page.evaluate("location.hash = '#jobs?set=mail'")
         await page.click("#cancel-action button")
-        await self.until_in(page, "#confirm", "Cancel 2 timers", "all timers of the set")
+        await self.until_in(page, "#confirm", "Cancel 2 timers", "all timers of the set", "Back")
         await page.click("#confirm-no")
         await page.type("#cancel-key", EVIL)
         await page.click("#cancel-action button")
@@ -119,12 +119,51 @@ class SetPageTests(BrowserTestCase):
             timer_keys("mail", "hopeless", -60, failed=True, **failure),
         )
         page = await self.opened(self.address)
+        await self.until_in(page, "#timers", "hopeful is retrying: ", "hopeless was given up: ")
         await page.evaluate("location.hash = '#jobs'")
         await page.click("[aria-label='1 given up in mail']")
         await page.until("!document.getElementById('job-timer-list').innerText.includes('hopeful')")
         await self.until_in(page, "#job-timer-list", "hopeless", "given up")
         await page.click("#job-states [value=retrying]")
         self.assertNotIn("hopeless", await self.until_in(page, "#job-timer-list", "hopeful"))
+
+    async def test_a_link_that_wraps_takes_clicks_between_its_lines(self):
+        await self.start_node()
+        await self.store(
+            timer_keys("mail", "customer/17/subscription/2f6c1e0a-77b4-4d0e/renewal", 60)
+        )
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?set=mail'")
+        await page.until("(window.link = document.querySelector('#job-timer-list td a')) !== null")
+        await page.evaluate("link.scrollIntoView({block: 'center'})")
+        box = await page.evaluate("link.getBoundingClientRect().toJSON()")
+        self.assertGreater(box["height"], 30)
+        for y in range(int(box["top"]) + 1, int(box["bottom"])):
+            is_hit = await page.evaluate(f"document.elementFromPoint({box['x'] + 5}, {y}) === link")
+            self.assertTrue(is_hit, y)
+
+    async def test_a_set_opens_at_the_top_of_its_page(self):
+        await self.start_node()
+        await self.store(*(timer_keys(f"set-{number}", "a", 3600) for number in range(10)))
+        page = await self.opened(self.address)
+        await page.look_like(*PHONE)
+        await page.evaluate("location.hash = '#jobs'")
+        await page.click("#job-sets [data-key=set-9] a")
+        await page.until("document.activeElement.id === 'h-set' && scrollY === 0")
+
+    async def test_a_dialog_that_is_reopened_immediately_still_confirms(self):
+        await self.start_node()
+        await self.store(timer_keys("mail", "a", 3600))
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?set=mail'")
+        await page.click("#set-actions button")
+        await page.evaluate(
+            "document.getElementById('confirm-no').click();"
+            "document.querySelector('#set-actions button').click();"
+            "new Promise((done) => requestAnimationFrame(() => setTimeout(done)))"
+        )
+        await self.confirm(page)
+        await self.until_in(page, "#toast", "mail is paused.")
 
     async def test_a_read_token_cannot_steer_a_set(self):
         await self.start_node()

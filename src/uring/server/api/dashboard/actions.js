@@ -24,10 +24,10 @@ function confirmed({ label, question, effect }) {
   write("confirm-title", question);
   write("confirm-text", effect);
   write("confirm-yes", label);
-  write("confirm-no", label.startsWith("Cancel") ? "Keep" : "Cancel");
   dialog.returnValue = "";
   dialog.showModal();
-  return new Promise((resolve) => { dialog.onclose = () => resolve(dialog.returnValue === "yes"); });
+  // The close event is asynchronous, so the previous dialog's event can arrive while this one is open.
+  return new Promise((resolve) => { dialog.onclose = () => dialog.open || resolve(dialog.returnValue === "yes"); });
 }
 
 function objection(panel, prefix) {

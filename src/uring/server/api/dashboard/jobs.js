@@ -11,7 +11,7 @@ import { timerPanel } from "./timers.js";
 
 const KINDS = ["", "schedules", "timers"];
 const STATES = ["", "waiting", "running", "limited", "late", "failed", "retrying", "given_up", "paused", "succeeded", "cancelled"];
-let shownView = "";
+let shownPage = "";
 
 // Use replaceState so that typing and filtering don't add entries to the browser history.
 function search(changes) {
@@ -35,7 +35,7 @@ function drawSearch() {
 function moveFocus() {
   if (!view()) return document.getElementById(location.hash.slice(1))?.scrollIntoView();
   scrollTo(0, 0);
-  $(view() === "list" ? "job-search" : "h-job").focus({ preventScroll: true });
+  $(view() !== "list" ? "h-job" : route().set ? "h-set" : "job-search").focus({ preventScroll: true });
 }
 
 function follow() {
@@ -46,8 +46,9 @@ function follow() {
   if (view() === "list") drawSearch();
   for (const panel of [schedulePanel, timerPanel, listPanel, detailPanel]) panel.redraw();
   for (const panel of [listPanel, detailPanel]) panel.refresh();
-  if (shownView !== view()) moveFocus();
-  shownView = view();
+  const page = view() + route().set;
+  if (shownPage !== page) moveFocus();
+  shownPage = page;
 }
 
 $("job-search").addEventListener("input", ({ target }) => search({ q: target.value }));

@@ -46,7 +46,7 @@ function latest(set, everyMs, redraw) {
   return known;
 }
 
-const spanOf = ({ now, points }) => Math.min(SPAN_SECONDS_MAX, Math.max(SPAN_SECONDS_MIN, now - points[0].time + points[0].seconds));
+const spanOf = ({ now, points }) => !points.length ? SPAN_SECONDS_MIN : Math.min(SPAN_SECONDS_MAX, Math.max(SPAN_SECONDS_MIN, now - points[0].time + points[0].seconds));
 const leftOf = (chart, time) => Math.max(0, WIDTH * (1 - (chart.now - time) / spanOf(chart))).toFixed(1);
 const perMinute = (field) => (point) => point.seconds < RATE_SECONDS_MIN ? null : 60 * point[field] / point.seconds;
 const total = ({ points }, field) => points.reduce((sum, point) => sum + point[field], 0);
@@ -86,13 +86,16 @@ const BACKLOG = { kind: "main", valueOf: ({ backlog }) => backlog };
 // Returns the three charts for a set's page. Call this on every draw; redraw() is called when new data
 // arrives.
 export function timerCharts(set, redraw) {
-  const { chart, error } = latest(set, CHART_MS, redraw);
-  if (!chart?.points.length) return element("p", "empty", error ? `No charts: ${error.message}` : "Loading the charts …");
+  const { chart: loaded, error } = latest(set, CHART_MS, redraw);
+  if (error && !loaded) return element("p", "empty", `No charts: ${error.message}`);
+  // Draw empty charts while loading, so that the buttons below them don't move when the data arrives.
+  const chart = loaded ?? { now: Date.now() / 1000, points: [] };
   const backlog = lastOf(chart, "backlog"), delay = lastOf(chart, "delay");
+  const totalText = (field) => loaded ? whole(total(chart, field)) : "…";
   return element("div", error ? "timer-charts outdated" : "timer-charts",
     plot(chart, "Attempts per minute", [
-      { kind: "main", text: `${whole(total(chart, "succeeded"))} succeeded`, valueOf: perMinute("succeeded") },
-      { kind: "failures", text: `${whole(total(chart, "failed"))} failed`, valueOf: perMinute("failed") },
+      { kind: "main", text: `${totalText("succeeded")} succeeded`, valueOf: perMinute("succeeded") },
+      { kind: "failures", text: `${totalText("failed")} failed`, valueOf: perMinute("failed") },
     ], figure, 2),
     plot(chart, "Backlog", [{ ...BACKLOG, text: backlog === null ? "not counted yet" : `${whole(backlog)} due` }], figure, 2),
     plot(chart, "Delay until start", [

@@ -71,7 +71,7 @@ async function readPages() {
 }
 
 function result({ error, claim, last }) {
-  if (claim) return clipped(null, `in ${claim.process}`);
+  if (claim) return clipped(null, `running in ${claim.process}`);
   if (error ?? last?.error) return clipped("bad", error ?? last.error);
   return last && clipped(null, last.outcome === "cancelled" ? `cancelled by ${last.process}` : `took ${exactDuration(last.duration)}`);
 }
@@ -86,7 +86,7 @@ function drawPage({ set, timers, cursor, isFull }, isSingle, within) {
   const turn = (change) => () => { change(); listPanel.redraw(); listPanel.refresh(); };
   const hasFailed = !within && (state === "failed" ? timers.length : state !== "retrying" && state !== "given_up" && q && timers.some((each) => each.can_retry));
   const made = element("div", "found",
-    element("div", "head", having(element("h4", "clip", route().set ? set : link(jobsLink({ set }), set)), { title: set }), hasFailed && retryFailedButton(listPanel, set, q)),
+    element("div", "head", having(element("h4", "clip", route().set ? `Timers of ${set}` : link(jobsLink({ set }), set)), { title: set }), hasFailed && retryFailedButton(listPanel, set, q)),
     table(`Timers of ${set}`, ["Name", "State", "When", "Next run", "Last event", "Result"], timers.map((timer) => timerRow(set, timer))),
     cursor && !isFull && element("p", "empty", "Only a part of this set has been searched."),
     isSingle ? pager("timers", `Page ${cursors.length}`, cursors.length > 1 && turn(() => cursors.pop()), cursor && turn(() => cursors.push(cursor)))

@@ -69,9 +69,11 @@ function draw(data, panel) {
   $("job-timers").hidden = show === "schedules";
   drawChosen(chosen, q);
   const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
+  const backlogs = listed.flatMap(backlogRows);
   update($("job-sets"),
     table("Sets of timers", ["Set", "Backlog", "Workers", ...Object.keys(COUNTS), ""], listed.map(setRow)),
-    table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running", ""], listed.flatMap(backlogRows)),
+    backlogs.length > 0 && element("h4", null, "Largest backlogs"),
+    table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running", ""], backlogs),
     !set && !sets.length && element("p", "empty", data ? "There are no timers." : panel.absence));
   update($("job-set"), set && link(jobsLink({ ...route(), set: "", show: "timers" }), "All sets"));
 }
