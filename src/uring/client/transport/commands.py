@@ -23,8 +23,8 @@ _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}
 class Command:
     """A command for keys, leases or locks; see docs/reference/websocket.md.
 
-    ``feed`` receives any messages that follow the reply.  Commands without a REST equivalent get a
-    NotSupported reply if no WebSocket is available.
+    ``feed`` receives any messages that follow the reply.  If no WebSocket is available, a command
+    without a REST equivalent gets a NotSupported reply.
     """
 
     __slots__ = (
@@ -51,11 +51,12 @@ class Command:
         self.fields = fields
         self.repeatable = repeatable
         self.feed = feed
-        self.text = encode(fields)  # at once, so that a wrong argument needs no connection
+        self.text = encode(fields)  # encode now, to reject invalid arguments before connecting
         self.is_read = name in _READS
         self.accepts = _ACCEPTS.get(name, 0)
         self.stamp: dict[str, Any] = {}
-        """The fields for detecting late duplicates.  They are omitted for older nodes."""
+        """The extra fields that let nodes detect late duplicates.  Older nodes are not
+        sent them."""
         self.was_sent = False
         """Whether the command has been written to a WebSocket."""
 
@@ -113,7 +114,7 @@ def headers_from(fields: dict[str, Any]) -> dict[str, str]:
 
 
 def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
-    """Return the method, the path with its query, and the body."""
+    """Return the HTTP method, the path and query string, and the body for a command."""
     if name in _LEASE_METHODS:
         return _LEASE_METHODS[name], f"/lease/{fields['lease']}", None
     if name in ("Grant", "Txn"):
@@ -132,7 +133,7 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
         return "DELETE", target, None
     target += query(lease=fields["lease"]) if "lease" in fields else ""
     value = fields["store"]
-    # Escaped in JSON, a large text could exceed the limit of a body.
+    # Send a large string as a raw body, because JSON escaping could push it over the size limit.
     if isinstance(value, str) and len(value) < 1 << 16:
         return "POST", target, {"value": value}
     return "PUT", target, value.encode() if isinstance(value, str) else from_json(value)
@@ -140,7 +141,7 @@ def _route(name: str, fields: dict[str, Any]) -> tuple[str, str, Any]:
 
 def path(*segments: str) -> str:
     """Join ``segments`` into a URL path, escaping each one, including any slashes in keys."""
-    from urllib.parse import quote  # calls over the WebSocket never need it
+    from urllib.parse import quote  # imported lazily, because WebSocket calls do not need it
 
     return "".join("/" + quote(segment, safe="") for segment in segments)
 

@@ -31,22 +31,21 @@ PAUSE_SECONDS_MAX = 0.5
 ATTEMPT_SHARE = 2 / 3
 """The fraction of a call's timeout that one attempt may use.
 
-With the default timeout, this exceeds the node's own timeout, so the node has time to report why
-the request failed.
+With the default timeout, an attempt lasts longer than the node's own request timeout, so the node
+has time to report why the request failed.
 """
 ATTEMPT_SECONDS_MIN = 0.25
-"""The minimum time that a lock request waits for one node."""
+"""The minimum time that a lock or lease request waits for one node, however short the TTL."""
 STAMP_SECONDS = 2.0
-"""How long the client reuses a stamp, the value that lets nodes detect late duplicate writes.  This
-is safe because even the busiest cluster accepts a stamp for 13 seconds.
+"""How long the client reuses a stamp, the value that lets nodes detect late duplicate writes.
+
+Reuse is safe because even the busiest cluster accepts a stamp for 13 seconds.
 """
 REPLICATED_ERRORS = (404, 409, 412)
-"""The HTTP statuses of errors that depend only on the cluster's data.  A retry with the same
-idempotency key receives the same error as the first attempt, so these errors prove that the write
-failed.  After any other error, an earlier attempt may still have succeeded.
+"""The HTTP statuses of errors that depend only on the cluster's data.
 
-A retry with the same idempotency key gets the same error as the first attempt, so these errors are
-conclusive.  Other errors say nothing about earlier attempts.
+A retry with the same idempotency key receives the same error as the first attempt, so these errors
+prove that the write failed.  After any other error, an earlier attempt may still have succeeded.
 """
 
 
@@ -58,11 +57,10 @@ class Limits(NamedTuple):
     retry: bool
     wait_for_ready: bool
     patience: float | None = None
-    """How many seconds to keep retrying all nodes, or None.  If this is set, the ``retry`` flag
-    affects only writes.
-    """
+    """The deprecated ``patience`` option: how many seconds to keep retrying all nodes, or None.  If
+    it is set, the ``retry`` flag affects only writes."""
     ttl: float = float("inf")
-    """The TTL of the lease that the call is about, if any."""
+    """For a call made on behalf of a lease, that lease's TTL.  A short TTL speeds up retries."""
 
     @property
     def delay(self) -> float:
@@ -105,9 +103,10 @@ class Transport(ABC):
 
     @abstractmethod
     def _deliver(self, request: Call, endpoint: str, limit: float) -> Awaitable[Answer]:
-        """Send a call to one node, and wait at most ``limit`` seconds for the whole answer.
+        """Send a call to one node, and wait at most ``limit`` seconds for the complete response.
 
-        Raises Unavailable if the call certainly had no effect, OutcomeUnknown if it may have.
+        On failure, raises Unavailable if the call certainly had no effect, and OutcomeUnknown if it
+        may have taken effect.
         """
 
     @abstractmethod
@@ -138,11 +137,14 @@ class Transport(ABC):
         """
 
     def _has_node(self, request: Call) -> bool:
-        """Return whether the present endpoint can be asked without :meth:`_find_node`."""
+        """Return whether ``request`` can be sent without first calling :meth:`_find_node`."""
         return True
 
     async def _find_node(self, request: Call, limits: Limits) -> Mapping[str, UringError]:
-        """Make an endpoint that answers the present one; otherwise return the errors of all."""
+        """Switch to a node that responds.
+
+        Returns an empty mapping on success, and otherwise the error for each endpoint.
+        """
         return {}
 
     @property
@@ -174,7 +176,10 @@ class Transport(ABC):
         self.moves += 1
 
     def move_on_after(self, moves: int) -> None:
-        """Switch to the next node, unless that has happened since the caller read ``moves``."""
+        """Switch to the next node, unless another call has already switched.
+
+        ``moves`` is the value that :attr:`moves` had before the caller's failed attempt.
+        """
         if self.moves == moves:
             self.move_on()
 
@@ -215,7 +220,8 @@ class Transport(ABC):
             answer = await self.ask(request.stamped(self.idempotency_key(), self._stamp), left)
             if answer.code != StampExpired.status or type(answer.exception()) is not StampExpired:
                 return answer
-            # No attempt is in doubt, or ``ask`` would have raised OutcomeUnknown.
+            # Retrying with a fresh stamp is safe.  If an earlier attempt might have been applied,
+            # ``ask`` would have raised OutcomeUnknown.
             self._stamp_until = float("-inf")
             if self.seconds() - began >= limits.timeout:
                 raise Overloaded("the cluster is too busy to recognise this call; try again later")
@@ -224,7 +230,8 @@ class Transport(ABC):
         answer = await self.ask(request, limits)
         if answer.code in (Unauthorized.status, TooManyFailures.status):
             raise answer.exception()
-        # Other refusals are those of earlier releases, and of proxies that do not know the route.
+        # Any other error comes from an older node, or from a proxy that does not know this route.
+        # In that case, writes are sent without a stamp.
         found = answer.data.get("stamp") if isinstance(answer.data, Mapping) else answer.data
         self._stamp = found if type(found) is int else None
         self._stamp_until = self.seconds() + STAMP_SECONDS
@@ -282,7 +289,10 @@ class Transport(ABC):
     async def _attempt(
         self, request: Call, endpoint: str, limit: float
     ) -> tuple[Answer | None, UringError | None]:
-        """Return the answer of one node, and the error if it has failed or answered with one."""
+        """Send ``request`` to one node, and return a (response, error) pair.
+
+        The response is None if none arrived from the node.  The error is None on success.
+        """
         try:
             answer = await self._deliver(request, endpoint, limit)
         except UringError as error:
@@ -296,7 +306,7 @@ class Transport(ABC):
 
 
 def _raise_final(refusals: Mapping[str, UringError], is_in_doubt: bool) -> None:
-    """Raise an error that every node would answer with, such as that of a wrong token."""
+    """Raise the first error that retrying cannot fix, such as an invalid token, if there is one."""
     for error in refusals.values():
         if not isinstance(error, Unavailable):
             raise _doubtful(error) if is_in_doubt else error
@@ -314,20 +324,26 @@ def _is_worth_another_round(
 
 
 def _is_from_node(request: Call, answer: Answer) -> bool:
-    """Return whether a node has answered, and not a proxy that may have passed the request on."""
+    """Return whether ``answer`` appears to come from a uring node rather than from a proxy.
+
+    A proxy's own response does not show whether the request reached a node.
+    """
     if answer.code in (404, 503):
         return isinstance(answer.data, Mapping) and "code" in answer.data
     return answer.code >= 400 or request.is_read or not isinstance(answer.data, str)
 
 
 def _may_try_elsewhere(request: Call, error: UringError) -> bool:
-    """Return whether another node may be asked: nothing happened, or it may happen again."""
+    """Return whether to retry on another node: the request had no effect, or is safe to resend."""
     may_repeat = request.is_read or request.repeatable
     return isinstance(error, Unavailable) or (not error.definite and may_repeat)
 
 
 def _decided(answer: Answer | None, error: UringError | None, is_in_doubt: bool) -> Answer:
-    """Return the last answer.  Raises OutcomeUnknown if it says nothing about earlier attempts."""
+    """Return the response to the final attempt, or raise its error if there was no response.
+
+    Raises OutcomeUnknown if the final attempt failed, but an earlier attempt may have succeeded.
+    """
     if error is not None and is_in_doubt and error.status not in REPLICATED_ERRORS:
         raise _doubtful(error)
     if answer is None:
@@ -338,7 +354,7 @@ def _decided(answer: Answer | None, error: UringError | None, is_in_doubt: bool)
 
 
 def _failure(failures: Mapping[str, UringError], is_in_doubt: bool) -> UringError:
-    """Return the most informative error of a request that no node has served."""
+    """Return the most informative error for a request that failed on every node."""
     best = most_informative(failures.values())
     if is_in_doubt:
         return _doubtful(best)

@@ -2,7 +2,7 @@
 
 This module uses the standard library, because importing msgspec takes longer than all the other
 imports that a first call needs.  If the program has already imported msgspec, as all workers have,
-it is used to decode responses.
+responses are decoded with msgspec instead.
 """
 
 from __future__ import annotations
@@ -43,14 +43,14 @@ def encode_trusted(body: Any) -> bytes:
     try:
         return msgspec.json.encode(body)
     except UnicodeEncodeError:
-        return encode(body)  # which explains the error
+        return encode(body)  # raises a clearer error
 
 
 def decode(text: bytes) -> Any:
     if fast_decode := getattr(sys.modules.get("msgspec.json"), "decode", None):
         try:
             return fast_decode(text)
-        except Exception:  # the standard library accepts more, and decides
+        except Exception:  # fall back to the standard library, which is more lenient
             pass
     try:
         return _decode(text.decode())

@@ -12,14 +12,13 @@ LATE_SECONDS = 0.4
 """How long a connection with a pending call may be silent before it is pinged."""
 QUIET_SECONDS = 3.4
 """How long a connection may be silent before it is pinged, if only watches and lock waiters use it.
-Leases with the default TTL are renewed more often than this, so their holders need no pings.
 
-Leases with the default TTL are renewed more often than this, which makes the ping unnecessary.
+Leases with the default TTL are renewed more often than this, so their holders need no pings.
 """
 SILENT_SECONDS = 0.8
-"""How long after an unanswered ping a connection counts as silent."""
+"""How long a ping may go unanswered before the client starts looking for another node."""
 DEAD_SECONDS = 1.2
-"""How long after an unanswered ping a connection counts as dead."""
+"""How long a ping may go unanswered before the connection is considered dead."""
 STEP_SECONDS = 0.2
 
 
@@ -47,9 +46,9 @@ class Liveness:
         self._on_change = on_change
         self._since = 0.0
         self._is_asked = False
-        """Whether something was sent after the last byte.  Its caller may have given up."""
+        """Whether a message was sent since data last arrived, even if its caller has given up."""
         self._timeouts: int | None = None
-        """How many waits for the pong have timed out; None if the ping was answered."""
+        """How many times the wait for a pong has timed out, or None if no ping is outstanding."""
         self._timer: Cancellable | None = None
         self._timer_at = math.inf
 

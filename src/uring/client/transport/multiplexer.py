@@ -24,7 +24,11 @@ class Channel(Protocol):
 
 
 class Multiplexer(ABC):
-    """Routes each reply to its call, and other messages to their feeds, by request ID (``rid``)."""
+    """Routes incoming messages by request ID (``rid``).
+
+    A reply goes to the call that is waiting for it.  Other messages, such as watch events, go to
+    the request's :class:`Feed`.
+    """
 
     socket: Channel
 
@@ -35,16 +39,18 @@ class Multiplexer(ABC):
         self._on_close = on_close
         self._rid = 0
         self._calls: dict[int, tuple[Future[Any], float, Command]] = {}
-        """The future of each call's reply or of the reason for none, its deadline and command."""
+        """The calls in flight, as (future, deadline, command) tuples keyed by request ID.  The
+        future's result is the reply, or a string if no reply will arrive."""
         self._feeds: dict[int, Feed] = {}
         self._unsent: list[Any] = []
         self._timer: Cancellable | None = None
-        """One timer for all deadlines: a timer for each call would take too long."""
+        """A single timer for the earliest deadline, because one timer per call would be
+        too slow."""
         self._timer_at = float("inf")
 
     @abstractmethod
     def _message(self, name: str, rid: int, fields: Any) -> Any:
-        """Return a command in the form that the channel carries."""
+        """Encode a command as a message for :attr:`socket`."""
 
     @staticmethod
     def _decode(message: Any, /) -> Any:
@@ -119,7 +125,10 @@ class Multiplexer(ABC):
             self.socket.close()
 
     def _send(self, message: Any, at_once: bool) -> None:
-        """Send a message; unless it is sent ``at_once``, together with the others of this turn."""
+        """Send ``message`` immediately if ``at_once`` is True.
+
+        Otherwise, it is batched with the other messages from this event loop iteration.
+        """
         if self.socket.is_open:
             self._unsent.append(message)
             if at_once:
@@ -144,7 +153,9 @@ class Multiplexer(ABC):
     def _expire(self, is_repeated: bool = False) -> None:
         now = self._runtime.seconds()
         calls = list(self._calls.values())
-        if now > self._timer_at + READ_SECONDS and not is_repeated:  # this process was paused
+        # If the timer fired late, this process was paused, and replies may be waiting in the
+        # socket.  Allow time to read them before failing any calls.
+        if now > self._timer_at + READ_SECONDS and not is_repeated:
             self._timer = self._runtime.call_later(READ_SECONDS, partial(self._expire, True))
             return
         self._set_timer(min((each for _, each, _ in calls if each > now), default=float("inf")))

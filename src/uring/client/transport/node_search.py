@@ -17,7 +17,7 @@ from uring.utils.runtime.happy_eyeballs import hedge, race
 from uring.utils.runtime.network import CONNECT_SECONDS, Network, Route
 
 _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
-"""Answers of a node to the handshake that it would give to any request."""
+"""The statuses with which a node rejects a handshake.  They do not cause a fallback to REST."""
 
 
 class Node:
@@ -50,14 +50,14 @@ class Node:
             self.connection.retire()
 
     def give_up(self) -> None:
-        """Abort every call and stream that can be resumed on another node."""
+        """Abort every call and stream that can safely be retried on another node."""
         self.rest.give_up()
         if self.connection is not None:
             self.connection.give_up()
 
 
 class Fallback(NamedTuple):
-    """Remembers that a node must be reached over REST.  The entry expires at the time ``until``."""
+    """Records that a node's commands must be sent over REST, until the time ``until``."""
 
     until: float
     has_websocket: bool
@@ -70,7 +70,8 @@ class Plan(NamedTuple):
     endpoints: Sequence[str]
     needs_websocket: bool
     is_replacement: bool
-    """Whether the search replaces an unresponsive node.  If so, even a single address is probed."""
+    """Whether the search is for a replacement for an unresponsive node.  If so, an address must
+    respond before it is chosen, even if it is the only address."""
     delay: float
     timeout: float
     """The timeout for each address, in seconds."""
@@ -106,13 +107,13 @@ class Finder:
         return unreachable(endpoint, TimeoutError())
 
     async def find(self, plan: Plan, failures: dict[str, UringError]) -> Node:
-        """Return the first node that responds, or raise UringError.
+        """Return the first node that responds, or raise UringError if none does.
 
         Each endpoint's error is recorded in ``failures`` as it happens.
 
-        Nodes reject connections during an election, so such a node is retried while any other
-        attempt is still pending.  If an attempt hangs, the same address is tried again in parallel.
-        The first handshake may have been lost, or a load balancer may pick another node.
+        A node rejects connections during an election, so it is retried while any other attempt is
+        still pending.  If an attempt hangs, the same address is tried again in parallel, because
+        the first handshake may have been lost, or a load balancer may pick another node.
         """
 
         def failed(endpoint: str, error: UringError) -> None:
@@ -127,7 +128,7 @@ class Finder:
             addresses = len(plan.endpoints) * len(routes)
             has_choice = plan.is_replacement or addresses > 1
             attempts = [partial(at_address, endpoint, each, has_choice) for each in routes]
-            delay = 2 * addresses * plan.delay  # the other addresses come first
+            delay = 2 * addresses * plan.delay  # try all other addresses before retrying this one
             return await first_of(
                 [partial(hedge, self._runtime, each, delay, Node.retire) for each in attempts]
             )
@@ -149,7 +150,10 @@ class Finder:
         return found
 
     async def _open(self, node: Node, timeout: float) -> Connection | None:
-        """Return the connection for commands, or None for REST.  Raises UringError."""
+        """Open a WebSocket to ``node``, or return None if commands must use REST instead.
+
+        Raises UringError if the node is unreachable or rejects the client.
+        """
         endpoint = node.endpoint
         connection = Connection(self._runtime, endpoint, self.connections.discard, node.on_change)
         self._opening.add(connection)
@@ -163,7 +167,8 @@ class Finder:
         self.connections.add(connection)
         if connection.socket.subprotocol in (STAMPED, UNSTAMPED):
             self.fallbacks.pop(endpoint, None)
-            # Later releases send pongs by themselves during a large message, which costs less.
+            # Newer nodes send pongs unprompted while they receive a large message.  Older nodes
+            # must be pinged between the message's fragments, which costs more.
             connection.socket.pings_within_messages = connection.socket.subprotocol == UNSTAMPED
             return connection
         self.fallbacks[endpoint] = Fallback(self._runtime.seconds() + 60, has_websocket=True)
@@ -171,14 +176,18 @@ class Finder:
         return None
 
     def _fall_back(self, endpoint: str, error: NoWebSocket, timeout: float) -> None:
-        """Use REST for a while after a failed handshake, or raise the node's refusal."""
+        """Handle a failed WebSocket handshake by using REST for this endpoint for a while.
+
+        Raises UringError if the node itself rejected the client, or if the handshake timed out.
+        """
         answer = error.answer
-        if answer is None:  # more likely a node that has failed than a proxy
+        if answer is None:  # no response suggests a failed node, not a proxy, so retry soon
             seconds = 2 * timeout if error.is_silent else 1
         elif answer.code in _REFUSALS and isinstance(answer.data, dict) and "code" in answer.data:
             raise answer.exception()
         else:
-            seconds = 1 if answer.code >= 502 else 60  # 502: the proxy has no node now
+            # A status of 502 or above means that a proxy cannot reach a node at the moment.
+            seconds = 1 if answer.code >= 502 else 60
         self.fallbacks[endpoint] = Fallback(self._runtime.seconds() + seconds, has_websocket=False)
         if error.is_silent:
             raise error

@@ -57,20 +57,24 @@ class NodeTransport(Transport):
         self._finder = Finder(runtime, network, self._authorization, self._liveness_changed)
         self._node: Node | None = None
         self._searches: dict[bool, _Search] = {}
-        """By whether they need a WebSocket, which a node without a leader refuses."""
+        """The latest searches for a node, keyed by whether they need a WebSocket.  The two kinds
+        are separate because a node without a leader rejects WebSocket connections."""
         self._new_spare = partial(NodeTransport, runtime, network, endpoints, limits, token)
         self._spare: NodeTransport | None = None
-        """Sends the renewals that are late here."""
+        """A second transport, which resends a lease renewal if the reply is late."""
         self._closes_when_idle = False
 
     def move_on(self) -> None:
         super().move_on()
         if not self._current:
-            self._network.rotate()  # all names were tried: another address may have another node
+            # Every endpoint has been tried.  A host name can resolve to several nodes, so prefer a
+            # different IP address in the next round.
+            self._network.rotate()
         self._replace(None)
 
     def move_on_after(self, moves: int) -> None:
-        if self._node is None or not self._node.is_silent:  # otherwise, a search decides
+        # If the current node is unresponsive, the search for a replacement picks the next node.
+        if self._node is None or not self._node.is_silent:
             super().move_on_after(moves)
 
     async def close(self) -> None:
@@ -126,7 +130,7 @@ class NodeTransport(Transport):
         return limits._replace(attempt_timeout=self.attempt_seconds)
 
     def renew(self, command: Call, limits: Limits) -> Awaitable[Answer]:
-        """Renew a lease, and also try other nodes if the reply is late.
+        """Renew a lease, and resend the request on a spare connection if the reply is late.
 
         The first request may be stuck behind a large transfer on the shared connection.
         """
@@ -181,7 +185,7 @@ class NodeTransport(Transport):
         return self._serves(_needs_websocket(request))
 
     def _serves(self, needs_websocket: bool) -> bool:
-        """Return whether a call can be sent now."""
+        """Return whether a call can be sent now, without first searching for a node."""
         node = self._node
         if node is None:
             return self._http is not None
@@ -197,7 +201,10 @@ class NodeTransport(Transport):
         return await self._wait_for_search(_needs_websocket(request), limits)
 
     async def _require_node(self, needs_websocket: bool, timeout: float) -> Node | None:
-        """Return the node to use, or None if ``http`` was given.  Raises UringError."""
+        """Return a usable node, or None if the client has its own ``http`` client.
+
+        Raises UringError if no node is found within ``timeout`` seconds.
+        """
         if not self._serves(needs_websocket):
             limits = self.limits._replace(timeout=timeout)
             if failures := await self._wait_for_search(needs_websocket, limits):
@@ -209,7 +216,10 @@ class NodeTransport(Transport):
     async def _wait_for_search(
         self, needs_websocket: bool, limits: Limits
     ) -> Mapping[str, UringError]:
-        """See :meth:`_find_node`.  The search goes on for other calls if this one gives up."""
+        """Wait for a search for a node, and return each endpoint's error if the search fails.
+
+        If this caller times out, the search continues for the benefit of other calls.
+        """
         task, failures = self._search(needs_websocket, limits.delay)
         if await task.wait(limits.timeout):
             if task.error is None or task.is_cancelled:
@@ -224,7 +234,7 @@ class NodeTransport(Transport):
         }
 
     def _search(self, needs_websocket: bool, delay: float) -> _Search:
-        """Return the search that is running, or else a new one."""
+        """Return the search for a node that is in progress, or start a new search."""
         search = self._searches.get(needs_websocket)
         if search is not None and not search.task.is_done:
             return search
@@ -267,7 +277,7 @@ class NodeTransport(Transport):
                 node.give_up()
         elif node.is_silent:
             if node.connection is not None and node.connection.liveness.is_dead:
-                node.connection.end_feeds()  # their consumers must know that they miss changes
+                node.connection.end_feeds()  # tell watches that they may be missing changes
             if node is self._node:
                 self._search(node.connection is not None, self.limits.delay)
         else:
@@ -281,7 +291,7 @@ def _needs_websocket(request: Call) -> bool:
 
 
 def _copy(error: UringError) -> UringError:
-    """Return an error for one more caller, which gets its own traceback."""
+    """Copy ``error``, so that each caller that raises it gets its own traceback."""
     copied = copy(error)
     copied.__cause__ = error.__cause__
     return copied

@@ -95,7 +95,7 @@ def authorization(token: str | None) -> dict[str, str]:
     if token is None:
         return {}
     if not token or not token.isascii() or not token.isprintable() or " " in token:
-        # The message does not repeat it: it may be a secret with a typing error.
+        # Keep the token out of the message, because it may be a real secret with a typo.
         raise ValueError("this is not a token; a token has the form ID.SECRET, without spaces")
     return {"Authorization": f"Bearer {token}"}
 

@@ -30,7 +30,8 @@ async def send(
 ) -> Answer:
     """Send an HTTP request, and return the response.
 
-    If there is no response, raises Unavailable, or OutcomeUnknown if a write may have arrived.
+    If no response arrives, raises Unavailable.  If the request is a write that may have reached the
+    node, raises OutcomeUnknown instead.
     """
     headers = {**headers, **request.headers}
     try:
@@ -43,7 +44,7 @@ async def send(
 
 
 class RestConnections:
-    """The HTTP connections to one node, whose health is checked with an extra request."""
+    """The HTTP connections to one node.  If a response is overdue, the node is pinged over HTTP."""
 
     def __init__(
         self, runtime: Runtime, endpoint: str, route: Route, on_change: Callable[[], None]
@@ -56,7 +57,7 @@ class RestConnections:
         self._http: HttpClient | None = None
         self._requests: dict[Task[Answer], Request] = {}
         self._streams = 0
-        """How many of the requests receive a body without an end, or a very large one."""
+        """The number of requests in flight that stream their response, such as watches."""
         self._pinging: Cancellable | None = None
 
     @property
@@ -124,7 +125,7 @@ class RestConnections:
 
     def _client(self) -> HttpClient:
         if self._http is None:
-            from uring.utils.runtime.http import HttpClient  # most programs never need it
+            from uring.utils.runtime.http import HttpClient  # lazy: most programs use no HTTP
 
             self._http = HttpClient(self._runtime, self._route, self.liveness.heard)
         return self._http

@@ -48,8 +48,8 @@ class TreqClient:
             running.cancel()
 
         def received(chunk: bytes) -> None:
-            if write is None or not timer.active():  # the call has ended in the meantime
-                raise CancelledError  # treq closes the connection
+            if write is None or not timer.active():  # the request has already finished
+                raise CancelledError  # makes treq close the connection
             timer.reset(limit)
             try:
                 write(chunk)
@@ -76,7 +76,7 @@ class TreqClient:
     async def _exchange(
         self, endpoint: str, method: str, target: str, read: Callable[[Any], Any], **options: Any
     ) -> Response:
-        """Send a request, and ``read`` the body of the response."""
+        """Send a request, and call ``read(response)`` to get the response body."""
         scheme = "" if endpoint.startswith(SECURE) else "http://"
         url = f"{scheme}{endpoint}{target}".encode("ascii")
         try:
@@ -94,7 +94,10 @@ class TreqClient:
 
 
 def _tls_failure(endpoint: str, cause: BaseException) -> TlsFailed | None:
-    """Return the error for a failed TLS handshake, after which nothing was sent; otherwise None."""
+    """Return a TlsFailed error if ``cause`` is a failed TLS handshake, and otherwise None.
+
+    A failed handshake means that the request was never sent.
+    """
     reasons = getattr(cause, "reasons", ())
     for value in [cause, *(reason.value for reason in reasons)]:
         if isinstance(value, VerificationError):

@@ -16,15 +16,14 @@ STAMPED = "uring.3"
 UNSTAMPED = "uring.2"
 """The WebSocket subprotocol of older nodes."""
 UNREAD_FROM = 2048
-"""An older node may stop reading from the connection once this many calls are in flight.  It then
-misses pings, and appears to be down.
-"""
+"""The number of calls in flight at which an older node may stop reading from the connection.  Such
+a node does not see pings, so it would wrongly appear to be down."""
 
 
 class Connection(Multiplexer):
     """A shared WebSocket to one node, which exchanges JSON messages.
 
-    ``on_change`` is passed to the connection's :class:`Liveness`.
+    ``on_change`` is called when the node stops responding or recovers; see :class:`Liveness`.
     """
 
     socket: WebSocket
@@ -43,7 +42,7 @@ class Connection(Multiplexer):
 
     def _ping(self) -> None:
         if self.socket.subprotocol == UNSTAMPED and len(self._calls) >= UNREAD_FROM:
-            self.liveness.heard()  # only the time of an attempt can tell
+            self.liveness.heard()  # the node may not read a ping, so rely on the calls' timeouts
         else:
             self.socket.ping()
 

@@ -1,7 +1,7 @@
 """A minimal WebSocket client (RFC 6455), which implements the handshake and text frames.
 
-Existing libraries take longer to import than the rest of the client, and spend more time on each
-message than the rest of a call does.
+We do not use an existing library for two reasons.  Such libraries take longer to import than the
+rest of the client, and their overhead per message exceeds all the other work of a call.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from uring.utils.runtime.endpoints import SECURE
 from uring.utils.runtime.errors import standard_tls_failure
 from uring.utils.runtime.network import CONNECT_SECONDS, Route, Stream
 
-try:  # hashlib would load OpenSSL's digests, which adds a tenth to the import of the client
+try:  # avoid hashlib, which loads OpenSSL and makes importing the client 10% slower
     from _sha1 import sha1  # type: ignore[import-not-found]
 except ImportError:
     from hashlib import sha1
@@ -74,7 +74,10 @@ def frame(payload: bytes, opcode: int = _TEXT, final: int = _FINAL) -> bytes:
 
 
 def _fragments_with_pings(text: bytes) -> bytes:
-    """Return the frames of a message.  On a slow link, the pongs show that it arrives."""
+    """Encode a message, splitting it into fragments with pings between them if it is large.
+
+    On a slow link, the pongs show that the node is alive while the message is still being sent.
+    """
     if len(text) <= FRAGMENT_BYTES:
         return frame(text)
     first, *middle, last = (
@@ -135,7 +138,7 @@ class WebSocket:
             **headers,
         }
         head = "".join(f"{name}: {value}\r\n" for name, value in lines.items())
-        self.is_connected = True  # first, because the connection may be lost at once
+        self.is_connected = True  # set before connecting, because connection_lost() may run first
         try:
             self.stream = await network.connect(endpoint, self, min(timeout, CONNECT_SECONDS))
         except BaseException:
@@ -179,7 +182,10 @@ class WebSocket:
     # -- the handshake ---------------------------------------------------------------------------
 
     def _response(self) -> tuple[int, dict[str, str], bytes]:
-        """Return the status, which is 0 without a complete head, the headers, and what follows."""
+        """Parse the handshake response into its status, its headers and the remaining bytes.
+
+        The status is 0 if the headers are incomplete.
+        """
         head, separator, rest = bytes(self._buffer).partition(b"\r\n\r\n")
         status = _STATUS.match(head) if separator else None
         lines = (line.partition(":") for line in head.decode("latin-1").split("\r\n")[1:])
@@ -251,7 +257,7 @@ class WebSocket:
             self._buffer += data[position:]
 
     def _handle(self, kind: int, payload: bytes) -> None:
-        """Handle a control frame, or a fragment, which proxies may create."""
+        """Handle a control frame or a message fragment.  Proxies may split messages."""
         opcode = kind & ~_FINAL
         if opcode == _PING:
             self.stream.write(frame(payload, _PONG))
