@@ -27,7 +27,9 @@ GATHER_SECONDS = 0.005
 
 
 class _DirectSession(Session):
-    """Takes the name and the fields of each command, and replies with dictionaries."""
+    """A server session that skips JSON: commands are (name, fields) pairs, and replies
+    are dicts.
+    """
 
     def received(self, *commands: Any) -> None:
         for name, fields in commands:
@@ -42,7 +44,9 @@ def _arguments(name: str, fields: dict[str, Any]) -> Any:
     shapes = websocket_messages.PROTOCOLS["KV"]
     try:
         return msgspec.convert(fields, shapes[name])
-    except msgspec.ValidationError:  # the decoder of a node accepts 5.0 for 5, and words the error
+    except msgspec.ValidationError:
+        # Fall back to the node's JSON decoder, which accepts 5.0 as an integer and produces the
+        # usual error messages.
         return websocket_messages.decode_message(encode({name: fields}), shapes)
 
 
@@ -101,7 +105,8 @@ class Conversation:
             hang_up=self.abort,
             authenticate=running.authenticate,
             is_multiplexed=is_shared,
-            # The calls on the shared connection are those of independent tasks and threads.
+            # Commands on the shared connection come from independent tasks and threads, so they do
+            # not need strict ordering.
             order=CommandOrder(is_strict=not is_shared),
             encode=msgspec.to_builtins if is_shared else dumps,
         )
@@ -149,7 +154,11 @@ class Conversation:
         self._changed.notify()
 
     def _reply(self, message: Any) -> None:
-        """Pass a message on after the present call: the client may answer it with a command."""
+        """Queue a message for delivery in the next event loop iteration.
+
+        Delivering it immediately could reenter the session, because the client may react by sending
+        another command.
+        """
         if self.is_open:
             self._replies.append(message)
             if len(self._replies) == 1:

@@ -28,7 +28,8 @@ class RunningEngine:
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
         runtime = runtime_in(host)
         limits = given.limits
-        # The client repeats a write until its timeout, so the marker must last as long.
+        # The client retries a write until its timeout expires.  The idempotency marker, which lets
+        # the engine detect those retries, must be kept at least that long.
         marker_seconds = max(KEEP_SECONDS, min(limits.timeout, 86_400))
         self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
         self.engine.follows_all_members = False
@@ -79,7 +80,10 @@ class EngineHost:
         return running.engine.channel.in_order() if running else list(self._address.endpoints)
 
     def _about_etcd(self) -> dict[str, Any]:
-        """Return the order for :class:`uring.client.witness.etcd.EtcdLease`."""
+        """Return the settings that the witness process needs in order to use etcd.
+
+        See :class:`uring.client.witness.etcd.EtcdLease`.
+        """
         login = self._address.login
         return {
             "key": Translation(self._address.prefix).key(AUTH).hex(),
@@ -100,10 +104,13 @@ class EngineHost:
             running.keepers.start()
 
     def _watch_keeper_lease(self, lease: int) -> None:
-        """Let another process take over as soon as this one has ended."""
+        """Have the witness process revoke the partition keeper's lease if this process dies.
+
+        Another process can then take over as the keeper without waiting for the lease to expire.
+        """
         self._release_keeper_lease()
         about = {"lease": lease, "ttl": TTL_MS / 1000, "silent_for": None, "on_stuck": None}
-        # The times are 0, because the witness must not renew the lease.
+        # All deadlines are 0, which tells the witness not to renew the lease.
         self._keeper_lease = self.witness.watch(lambda: None, [0.0] * 3, **about)
 
     def _release_keeper_lease(self) -> None:

@@ -40,9 +40,9 @@ _ABOUT_THE_ENGINE = {"GetMember": members.GetNode} | _by_name(
     *(members.Status, node_status.GetCluster, node_status.GetFindings, node_status.ProbeDisk),
     *(node_status.GetTimeline, node_status.GetWarnings),
 )
-"""These have an answer even if etcd has no leader."""
+"""The operations that report on the engine itself, and work even if etcd has no leader."""
 _PUBLIC = ("Version", "GetChecks")
-"""These need no token either."""
+"""The operations that need neither an access token nor an etcd leader."""
 TASKS = (
     {"AddMember": members.AddNode, "RemoveMember": members.RemoveNode}
     | _by_name(
@@ -72,7 +72,8 @@ async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
     engine = running.engine
     name = operation.name
     is_about_engine = name in _ABOUT_THE_ENGINE or name in _PUBLIC
-    # Without a leader, this takes as long as the attempt to read the tokens.
+    # Refresh the health status concurrently with ``guard()``, which reads the access tokens.  If
+    # etcd has no leader, both are equally slow, and the delays should not add up.
     asking = engine.runtime.start(engine.health.refresh()) if is_about_engine else None
     try:
         guard: Engine = await running.guard()
@@ -88,7 +89,8 @@ async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
         error = refusal
     if error is not None:
         return Answer(0, error.status, None, replies.problem(error))
-    # The results of the client have the types of JSON: no tuples, and only text as keys.
+    # Round-trip through JSON, so that the result matches a node's: lists instead of tuples, and
+    # only strings as keys.
     data = json_text.decode(data if isinstance(data, bytes) else dumps(data))
     return Answer(0, code, data, data)
 
@@ -99,14 +101,14 @@ async def _outcome(engine: Engine, operation: Operation) -> Outcome:
             return 200, uring.__version__, None
         case "GetChecks":
             return await readiness.GetChecks(verbose=True).run(engine)
-        case "Batch":  # its limits are sizes of JSON
+        case "Batch":  # takes the JSON text, because a batch's limits apply to its encoded size
             return (
                 200,
                 await run_commands(engine, Limits(), operation.is_stale, operation.text),
                 None,
             )
     shape: Any = TASKS[operation.name]
-    # As in a query, the numbers of a read may be text.
+    # Convert a read's fields leniently, like a query string, in which numbers are strings.
     task: Task = (
         convert(operation.fields, shape) if operation.is_read else decode(operation.text, shape)
     )

@@ -52,13 +52,13 @@ class EtcdTransport(failover.Transport):
         self._opening: Task[None] | None = None
         self._connections: set[DirectConnection] = set()
         self._own: set[Conversation] = set()
-        """The conversations of :meth:`open_websocket`."""
+        """The dedicated engine sessions created by :meth:`open_websocket`."""
         self._is_closed = False
 
     def ask_once(
         self, request: Call, limits: failover.Limits, read_stamp: Call
     ) -> Coroutine[Any, Any, Answer]:
-        return self.ask(request, limits)  # etcd has no stamps
+        return self.ask(request, limits)  # etcd does not use stamps to detect duplicates
 
     def move_on(self) -> None:
         super().move_on()
@@ -109,7 +109,7 @@ class EtcdTransport(failover.Transport):
         return await connection.call(request, request.fields, limit)
 
     async def _operate(self, operation: Operation, limit: float) -> Answer:
-        from uring.client.etcd.operations import carry_out  # most programs never need it
+        from uring.client.etcd.operations import carry_out  # lazy: most programs never need it
 
         host = self._runtime
         user = object()
@@ -125,16 +125,20 @@ class EtcdTransport(failover.Transport):
         return answer
 
     async def _connect(self, limit: float) -> DirectConnection:
-        """Return the shared connection, which opens when etcd has answered.  Raises UringError."""
+        """Return the shared connection, opening it first if necessary.
+
+        Raises UringError if etcd rejects the client or does not respond within ``limit`` seconds.
+        """
         if self._shared is not None and self._shared.socket.is_open:
             return self._shared
         if self._opening is None or self._opening.is_done:
             self._opening = self._runtime.start(self._open())
-        opening = self._opening  # which goes on for other calls if this one gives up
+        opening = self._opening  # shared by all callers, and keeps running if this one times out
         if not await opening.wait(limit):
             raise self._engines.running.engine.channel.no_answer()
         if isinstance(opening.error, UringError):
-            raise copy(opening.error) from opening.error.__cause__  # each has its own traceback
+            # Copy the error, so that each caller gets its own traceback.
+            raise copy(opening.error) from opening.error.__cause__
         if not opening.is_cancelled:
             opening.result()
         if self._shared is None or not self._shared.socket.is_open:
@@ -148,14 +152,14 @@ class EtcdTransport(failover.Transport):
         self._shared = connection
 
     def _retire(self) -> None:
-        """Let the next call find out again whether etcd answers, and accepts the token."""
+        """Retire the shared connection, so that the next call rechecks etcd and the token."""
         shared, self._shared = self._shared, None
         if shared is not None:
             shared.retire()
 
 
 def _is_too_large(command: Command) -> bool:
-    """Return whether a node would refuse a command that is sent by REST, because of its size."""
+    """Return whether ``command`` exceeds the size limits that a node applies to REST requests."""
     if command.name != "Put":
         return len(command.text) > Limits().body_bytes
     value = from_json(command.fields["store"])
