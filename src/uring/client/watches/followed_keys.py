@@ -33,7 +33,7 @@ class FollowedKeys:
     def __init__(self, context: Context, prefix: str, start: int | None = None) -> None:
         self.watch = watch(context, "kv", prefix, start, snapshot=start is None)
         self.revision = 0
-        """The revision of the last result."""
+        """The revision that the most recently yielded keys reflect."""
         self.is_filled = start is not None
         """False while the keys are being loaded or reloaded."""
         self._transaction: list[Change] = []
@@ -42,7 +42,8 @@ class FollowedKeys:
         self._context = context
         self._advanced = Condition(context.runtime)
         self._caught_up_in = 0
-        """The last subscription of the watch in which the keys have caught up."""
+        """The value of ``watch._subscriptions`` when the keys were last known to be up to date.
+        That counter increases each time the watch reconnects."""
 
     @property
     def is_current(self) -> bool:
@@ -105,7 +106,7 @@ class FollowedKeys:
                 if news.kind == "conflict":
                     continue
                 self._transaction.append(news)
-                if self.watch.next == news.revision:  # more changes of this revision follow
+                if self.watch.next == news.revision:  # the transaction has more changes to come
                     continue
                 changes = self._transaction
                 self._transaction = []
@@ -117,7 +118,8 @@ class FollowedKeys:
                 self.is_filled = False
             self._snapshot |= {item.key: item for item in news.keys}
             if news.ends:
-                changed = dict.fromkeys((*self._keys, *self._snapshot))  # a set has no fixed order
+                # Remove duplicates with a dictionary, because a set's order is not deterministic.
+                changed = dict.fromkeys((*self._keys, *self._snapshot))
                 self._keys = self._snapshot
                 self.revision = news.revision
                 self.is_filled = True
@@ -130,7 +132,7 @@ def _revisions(items: Iterable[Item]) -> dict[str, int]:
 
 
 def _apply(keys: dict[str, Item], change: Change) -> str:
-    """Store a change in ``keys``, and return the name of its key."""
+    """Apply ``change`` to ``keys``, and return the key that changed."""
     key = change.key
     if (value := change.value) is None:
         keys.pop(key, None)

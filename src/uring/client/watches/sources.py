@@ -34,7 +34,10 @@ async def open_watch(context: Context, fields: dict[str, Any], feed: Feed) -> No
 
 
 async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> None:
-    """A node of version 0.1 does not say which subscription a change belongs to."""
+    """Open a dedicated WebSocket for one watch.
+
+    Version 0.1 nodes need this, because their events do not say which watch they belong to.
+    """
     session = await context.connect_websocket()
 
     def stop() -> None:
@@ -42,7 +45,7 @@ async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> 
         session.drop()
 
     def closed(future: object) -> None:
-        if session.observer is not None:  # otherwise, the feed may have another source by now
+        if session.observer is not None:  # if None, the feed was stopped and may have a new source
             feed.end()
 
     session.observer = feed.on_message
@@ -53,7 +56,7 @@ async def _open_socket(context: Context, fields: dict[str, Any], feed: Feed) -> 
 
 
 def _open_event_stream(context: Context, fields: dict[str, Any], feed: Feed) -> None:
-    """Server-sent events pass a proxy that has no WebSockets."""
+    """Watch with server-sent events, which work through proxies that lack WebSocket support."""
     unread = bytearray()
     is_open = True
     target = "/watch" + query(**{name: "true" if it is True else it for name, it in fields.items()})
@@ -81,14 +84,17 @@ def _open_event_stream(context: Context, fields: dict[str, Any], feed: Feed) -> 
     def stop() -> None:
         nonlocal is_open
         is_open = False
-        context.runtime.call_soon(lambda: reading.cancel())  # it may be running now
+        # Cancel later, because ``stop`` may have been called from inside the reading task.
+        context.runtime.call_soon(lambda: reading.cancel())
 
     feed.open(stop)
     reading = context.runtime.spawn(read())
 
 
 def _as_message(event: bytes) -> dict[str, Any] | None:
-    """Return the message of the WebSocket that says the same as a server-sent event."""
+    """Convert a server-sent event to the equivalent WebSocket message, or None if it has
+    no data.
+    """
     lines = dict(line.partition(b": ")[::2] for line in event.split(b"\n"))
     if b"data" not in lines:
         return None

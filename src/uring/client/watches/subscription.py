@@ -38,7 +38,7 @@ class Subscription(Generic[T]):
             self._changed.notify()
 
     def _finish(self, error: Exception | None = None) -> None:
-        """Raise ``error``, or stop the iteration, after the events that are waiting."""
+        """End the iteration once the buffered events have been read, raising ``error`` if given."""
         self._end = self._end or error or StopAsyncIteration()
         self._changed.notify()
 

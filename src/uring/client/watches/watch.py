@@ -122,26 +122,26 @@ class Watch(Subscription[News]):
     """The next revision to be read.  To resume, pass it as ``start`` to a new watch."""
     _snapshot: bool = False
     _next: int | None = field(init=False)
-    """The revision after the news that were received; the next subscription resumes there."""
+    """The first revision that has not been fully received.  A reconnected watch resumes there."""
     _received_of_next: int = field(default=0, init=False)
-    """Changes of the revision ``_next`` that were received already."""
+    """The number of changes already received from revision ``_next``."""
     _repeated: int = field(default=0, init=False)
-    """The number of those changes that the present subscription still repeats."""
-    _end: Exception | None = field(factory=StopAsyncIteration, init=False)  # until it is started
+    """The number of already received changes that the node will resend after a reconnection."""
+    _end: Exception | None = field(factory=StopAsyncIteration, init=False)  # cleared by start()
     _running: Task[None] | None = field(default=None, init=False)
     _feed: Feed = field(init=False)
     _state_changed: Condition = field(init=False)
-    """Notified when a subscription has begun or ended, or can begin again."""
+    """Notified when a subscription starts or ends, and when a full buffer has room again."""
     _begins: bool = field(default=True, init=False)
-    """Whether the next piece of a snapshot is the first one."""
+    """Whether the next snapshot message is the first part of its snapshot."""
     _heard_at: float = field(default=0.0, init=False)
     _is_full: bool = field(default=False, init=False)
     _subscribed: bool = field(default=False, init=False)
-    """Whether the node has accepted the present subscription."""
+    """Whether the node has accepted the current subscription."""
     _subscriptions: int = field(default=0, init=False)
     """The number of subscriptions that nodes have accepted so far."""
     _rejection: UringError | None = field(default=None, init=False)
-    """The error if the node rejected the token, or has failed, in the present subscription."""
+    """The error, such as Unauthorized or InternalError, that ended the current subscription."""
 
     def __attrs_post_init__(self) -> None:
         self._next = self.next
@@ -262,7 +262,7 @@ class Watch(Subscription[News]):
             await runtime.sleep(pause)
 
     async def _subscribe(self) -> None:
-        """Subscribe, and return when the subscription has ended."""
+        """Subscribe on the current node, and wait until that subscription ends."""
         fields: dict[str, Any] = {"channel": self.channel, "progress": PROGRESS_SECONDS}
         if self.prefix:
             fields["prefix"] = self.prefix
@@ -294,7 +294,7 @@ class Watch(Subscription[News]):
                 self._add_piece(body)
             case {"Progress": {"revision": revision}}:
                 if self.channel != "uring":
-                    if revision >= (self._next or 0):  # otherwise, the node is behind
+                    if revision >= (self._next or 0):  # ignore progress from a lagging node
                         self._next = revision + 1
                         self._received_of_next = 0
                         self._repeated = 0
@@ -306,7 +306,7 @@ class Watch(Subscription[News]):
                     self._next = body["revision"] + 1
                     self._advance()
                 self._state_changed.notify()
-            case {"Compacted": _}:  # a snapshot follows
+            case {"Compacted": _}:  # the node sends a snapshot instead of the lost history
                 self._snapshot = True
                 self._begins = True
             case {"Ended": body}:
@@ -318,15 +318,15 @@ class Watch(Subscription[News]):
                 self._refused(error, is_final=not isinstance(error, Unavailable))
 
     def _advance(self) -> None:
-        """Move :attr:`next` up to the last received revision, if the reader has read everything."""
+        """Advance :attr:`next` to the latest received position, if no changes are left unread."""
         if not self._queue:
             self.next = self._next
 
     def _add_change(self, revision: int, event: dict[str, Any], has_more: bool) -> None:
-        """Take a change; ``has_more`` tells whether another one of the same revision follows."""
-        if self.channel != "uring" and "CasConflict" not in event:  # which changes nothing
+        """Buffer a change.  ``has_more`` is True if more changes follow in the same revision."""
+        if self.channel != "uring" and "CasConflict" not in event:  # a failed cas changes no data
             if self._next is not None and revision < self._next:
-                return  # a repetition
+                return  # a duplicate
             if self._repeated:
                 self._repeated -= 1
                 return
@@ -346,7 +346,11 @@ class Watch(Subscription[News]):
         self._put(piece)
 
     def _refused(self, error: UringError, is_final: bool) -> None:
-        """Leave the node; end the watch if other nodes would refuse it as well."""
+        """End the current subscription after ``error``, so that the watch tries another node.
+
+        If ``is_final`` is True, stop the watch instead, unless the error may be specific to this
+        node.
+        """
         if isinstance(error, Unauthorized | InternalError):
             self._rejection = error
         elif is_final:
@@ -356,7 +360,8 @@ class Watch(Subscription[News]):
     def _put(self, news: News) -> None:
         entry: Any = news, self._next
         self._queue.append(entry)
-        if len(self._queue) >= WAITING_MAX and not self._snapshot:  # which cannot be resumed
+        # Pause the watch if the buffer is full, except during a snapshot, which cannot be resumed.
+        if len(self._queue) >= WAITING_MAX and not self._snapshot:
             self._is_full = True
             self._feed.end()
         self._changed.notify()
@@ -367,7 +372,8 @@ def watch(
 ) -> Watch:
     """Return a new watch without starting it; see :meth:`uring.client.Client.watch`."""
     if channel not in CHANNELS:
-        # Without a slash, a prefix cannot be told from a misspelt channel.
+        # Treat the argument as a key prefix, but only if it has a slash.  Without a slash, it could
+        # be a misspelt channel name.
         if prefix or "/" not in channel:
             raise InvalidValue(
                 f'the channel must be "kv", "mring" or "uring", not {channel!r}; to watch keys, '
