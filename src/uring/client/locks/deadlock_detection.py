@@ -50,7 +50,10 @@ def enclosing_locks(is_blocking: bool) -> list[object]:
 
 
 def _stack(is_blocking: bool) -> Iterator[FrameType]:
-    """Return the frames that wait with the caller: those of its thread, or else of its task."""
+    """Yield the stack frames that would be stuck if the caller waited, innermost first.
+
+    For a blocking call, these are all the thread's frames.  Otherwise, they are the current task's.
+    """
     frames = _frames(sys._getframe(1))
     if is_blocking:
         return frames
@@ -68,9 +71,11 @@ def _frames(frame: FrameType | None) -> Iterator[FrameType]:
 
 
 def _frame_of_block(stack: list[FrameType]) -> FrameType:
-    """Return the outermost frame, unless the block is in a generator that is no context manager.
+    """Return the frame that must be on a caller's stack for the block to enclose that caller.
 
-    The consumer of a generator is outside its blocks: another task or thread may close it.
+    Normally this is the outermost frame.  If the block is in a generator, it is the generator's
+    frame, unless the generator implements a context manager.  Code that consumes a generator does
+    not count as inside the block, because another task or thread may close the generator.
     """
     for frame, caller in pairwise(stack):
         is_manager = caller.f_code.co_name in ("__enter__", "__aenter__")

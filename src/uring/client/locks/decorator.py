@@ -21,7 +21,7 @@ def decorator(name: str, lock: Callable[[str], Any], is_blocking: bool) -> Calla
     if callable(name):
         raise InvalidType('locked needs the name of the lock, as in @client.locked("jobs")')
     template = NameTemplate(check_text("the name", name))
-    lock(template.example)  # checks the name and the options, and asks no node
+    lock(template.example)  # validates the name and options early, without sending a request
 
     def decorate(function: Any) -> Any:
         if isinstance(function, staticmethod | classmethod):
@@ -32,7 +32,8 @@ def decorator(name: str, lock: Callable[[str], Any], is_blocking: bool) -> Calla
         def call(*args: Any, **kwargs: Any) -> Any:
             with lock(name_of(args, kwargs)):
                 result = function(*args, **kwargs)
-                if inspect.iscoroutine(result):  # it would run without the lock
+                # Reject a coroutine, because it would run after the lock is released.
+                if inspect.iscoroutine(result):
                     result.close()
                     raise InvalidType(f"{function!r} must not return a coroutine")
                 return result
@@ -80,7 +81,8 @@ class NameTemplate:
 class _NameFormatter(Formatter):
     def format_field(self, value: Any, format_spec: str) -> Any:
         text = super().format_field(value, format_spec)
-        if text == object.__repr__(value):  # each process would take another lock
+        # The default repr contains a memory address, so each process would use a different lock.
+        if text == object.__repr__(value):
             raise InvalidValue(
                 f"{text} cannot name a lock, because it contains a memory address; use an "
                 "attribute, as in {customer.id}"
@@ -99,7 +101,7 @@ def _fields(text: str) -> Iterator[str]:
 def _check_kind(function: Any, is_blocking: bool) -> None:
     if not callable(function) or isinstance(function, type):
         raise InvalidType(f"locked decorates a function, not {function!r}")
-    inner = inspect.unwrap(function)  # other decorators, such as those of contextlib, hide the kind
+    inner = inspect.unwrap(function)  # decorators such as @contextmanager can hide a generator
     if inspect.isgeneratorfunction(inner) or inspect.isasyncgenfunction(inner):
         raise InvalidType(
             f"{function!r} is a generator, which would run after the lock is released; use `with "

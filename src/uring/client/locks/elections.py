@@ -66,7 +66,10 @@ class Leadership(Lock):
         await self.release()
 
     def _step_down(self) -> None:
-        """Tell the leader's work to stop, but keep the key, and thus the fence, until it has."""
+        """Tell the leader's work to stop, without deleting the leader's key.
+
+        The fencing token therefore stays valid until the work has finished.
+        """
         if self._acquired:
             self._acquired = False
             FencedKey._lose(self, "this process is stopping")
@@ -184,7 +187,7 @@ class Election:
         if candidacy is not None and candidacy.token:
             candidacy._step_down()
         elif candidacy is not None:
-            self._context.runtime.spawn(candidacy.release())  # which ends acquire()
+            self._context.runtime.spawn(candidacy.release())  # interrupts the pending acquire()
 
     async def _until_stopped(self) -> None:
         if self._running is not None:
@@ -217,7 +220,7 @@ class Election:
         return candidacy.is_held and not self._is_stopping
 
     async def _lead(self, lead: Callable[[Leadership], Any], leadership: Leadership) -> bool:
-        """Return True if ``lead`` has returned by itself, and False after a loss."""
+        """Run ``lead``.  Return True if it finished by itself, or False if leadership was lost."""
         runtime = self._context.runtime
         try:
             await leadership.run(runtime.call_work(lead, leadership))

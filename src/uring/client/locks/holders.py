@@ -50,7 +50,7 @@ def limit_of(item: Item) -> float:
 
 
 def _value_of(item: Item) -> Value:
-    """Return the value that the holder has given, without the mark of its limit."""
+    """Return the holder's own value, without the semaphore limit that may be stored with it."""
     _, value = split_limit(value_bytes(item.value))
     return value.decode() if isinstance(item.value, str) else value
 
@@ -66,7 +66,10 @@ def describe(holders: Holders) -> str:
 
 
 def _name(item: Item) -> str:
-    """Name a holder by its value, or by its key if that may be data, or has no value."""
+    """Describe a holder by its value, for an error message.
+
+    The key is used instead if the value is empty, or if the key may be ordinary user data.
+    """
     if not is_lock_key(key_bytes(item.key), item.lease):
         return (
             f"the key {item.key!r} (a restore leaves such a key until its lease expires; if it is "

@@ -41,7 +41,7 @@ def _check_wait(wait: float | timedelta | None) -> float | None:
     return check_timeout("wait", wait)
 
 
-@define(eq=False, on_setattr=setters.NO_OP)  # converters would slow down each assignment
+@define(eq=False, on_setattr=setters.NO_OP)  # running converters on every assignment is slow
 class Lock(FencedKey):
     """A distributed lock, returned by :meth:`uring.client.Client.lock`.
 
@@ -67,14 +67,15 @@ class Lock(FencedKey):
     _place: Place | None = field(default=None, init=False)
     _acquired: bool = field(default=False, init=False)
     _guarding: Task[None] | None = field(default=None, init=False)
-    """Follows the queue, first until the lock is acquired, and then until it is lost."""
+    """The task that waits in the queue for the lock, and then watches for its loss."""
     _releasing: Task[None] | None = field(default=None, init=False)
     _end_interrupts: Callable[[], bool] | None = field(default=None, init=False)
-    """None unless the lock is used in a block, whose end reports a loss."""
+    """Stops a lost lock from cancelling the ``async with`` block, and returns whether the block was
+    cancelled.  None if the lock is not used as a context manager."""
     _in_loop: InLoop = field(init=False)
     _block: Block | None = field(default=None, init=False)
     _is_left: bool = field(default=False, init=False)
-    """Whether its block has ended, although the release may not have begun."""
+    """Whether the ``with`` block has exited.  The release may not have started yet."""
 
     def __attrs_post_init__(self) -> None:
         self._runtime = self._context.runtime
@@ -129,7 +130,8 @@ class Lock(FencedKey):
         if self._loss is not None and kind is not LockLost:
             if kind is None:
                 raise self._loss from None
-            self._runtime.log.warn("{loss}", loss=self._loss)  # the other error is raised
+            # Only log the loss, so as not to mask the block's own exception.
+            self._runtime.log.warn("{loss}", loss=self._loss)
 
     async def acquire(self) -> int:
         """Wait for the lock, and return its fencing token.
@@ -147,7 +149,10 @@ class Lock(FencedKey):
         return await self._acquire()
 
     def _check_caller(self, is_block: bool, is_blocking: bool) -> None:
-        """Raise if the caller can never get this turn; call this in its thread and task."""
+        """Raise an error if this Lock was already used, or if acquiring it would self-deadlock.
+
+        This method inspects the stack, so it must run in the thread and task that want the lock.
+        """
         if self._lease is not None:
             raise RuntimeError("a Lock can be acquired only once; call client.lock() again")
         own = [
@@ -195,7 +200,10 @@ class Lock(FencedKey):
         return self.token
 
     async def _give_up(self, refusal: LockTimeout) -> LockTimeout:
-        """Leave the queue, and meanwhile find out who holds the lock, and if a node answers."""
+        """Leave the queue after a timeout, and return the error to raise.
+
+        The error is a LockTimeout that names the holders, or LockUnavailable if no node responded.
+        """
         runtime = self._runtime
         place = self._place
         was_behind = place is not None and place.token != 0 and not place.is_first
@@ -250,17 +258,19 @@ class Lock(FencedKey):
         if self._guarding is not None:
             self._guarding.cancel()
         try:
-            # Later, the lease may have expired only because the release has taken so long.
+            # A missing key counts as a lost lock only until ``valid_until``.  After that, the lease
+            # may have expired simply because the release was slow.
             if not await place.leave(was_held) and self._runtime.seconds() < valid_until:
                 self._report_loss("its key was removed")
-        except (UringError, self._runtime.Cancelled) as error:  # the latter is the timeout
+        except (UringError, self._runtime.Cancelled) as error:  # Cancelled means that it timed out
             log = self._runtime.log
             log.info("could not release {name} yet: {error}", name=self.name, error=error)
 
     async def _abandon(self) -> None:
-        """Stop waiting for the lock, or renewing its lease, because the client is closed.
+        """Stop waiting for the lock, or stop renewing its lease, because the client is closing.
 
-        The lease of a holder is not revoked, because its work may take some time to end.
+        If the lock is held, its lease is not revoked, because the holder's work may still be
+        running.
         """
         if self.token and not self._is_left:
             assert self._place is not None and self._guarding is not None
@@ -269,10 +279,13 @@ class Lock(FencedKey):
             self._guarding.cancel()
             self._lose("the client was closed")
         else:
-            await self.release()  # which ends acquire()
+            await self.release()  # interrupts a pending acquire()
 
     async def _queue_up(self, deadline: float | None) -> bool:
-        """Wait for the lock at a new place; return False if the place was lost meanwhile."""
+        """Join the queue with a new lease, and wait for the lock.
+
+        Returns True once the lock is acquired, or False if the lease or key was lost while waiting.
+        """
         runtime = self._runtime
         witness = self._context.witness if self.witness else None
         calls = self._calls = self._context.lease_calls(self.ttl)
@@ -300,7 +313,7 @@ class Lock(FencedKey):
         return bool(self.token)
 
     async def _follow(self, place: Place) -> None:
-        """Enter the queue, take the lock when it is free, and notice when its key is removed."""
+        """Join the queue, wait for the lock, and then watch for the deletion of its key."""
         await place.enter(self.value)
         while not (place.is_first or place.is_gone):
             if self.wait == 0:
@@ -311,7 +324,8 @@ class Lock(FencedKey):
         self.token = place.token
         self._acquired = True
         self._changed.notify()
-        with suppress(UringError):  # without news, the lease still tells whether the lock is held
+        # If watching the key fails, keep the lock: lease renewals still detect a loss.
+        with suppress(UringError):
             while self._acquired:
                 await place.advance()
 

@@ -54,7 +54,8 @@ async def read_queue(calls: KeyCalls, name: str) -> tuple[list[Item], int]:
     cursor = None
     while True:
         page = await calls.page(f"{name}/", cursor, 1000)
-        # Later pages may include newer keys, but all keys of the first page's revision are found.
+        # Return the first page's revision.  Later pages may also contain newer keys, but they miss
+        # no key that has existed since that revision.
         revision = revision or page.revision
         found += queue_of(name, page.items)
         cursor = page.cursor
@@ -87,17 +88,20 @@ class Place:
         self._feed = Feed(self._received, self._changed.notify)
         self._request: Command | None = None
         self._awaited: tuple[str, int] | None = None
-        """After a list: the key whose removal changes something, and the revision of the list."""
+        """The key whose deletion to wait for, and the revision at which the queue was listed.  Set
+        only if the client lists the queue itself."""
 
     @property
     def key(self) -> str:
         return lock_key(self.name, self.lease.id)
 
     async def enter(self, value: Value) -> None:
-        await self._calls.former.revoke(self._calls)  # one of them may be in this queue
+        # First revoke any leases that this client abandoned: their keys may block the queue.
+        await self._calls.former.revoke(self._calls)
         lease = self.lease
         sent_at = self._context.runtime.seconds()
-        lease.id = new_lease_id(os.urandom)  # known before it exists, so that it can be revoked
+        # Choose the lease ID here, so that the lease can be revoked even if the reply is lost.
+        lease.id = new_lease_id(os.urandom)
         fields = {"name": self.name, "lease": lease.id, "ttl": lease.ttl, "value": to_json(value)}
         self._request = Command("Lock", fields, True, self._feed)
         answer = await self._calls._run_once(self._request)
@@ -105,7 +109,7 @@ class Place:
             self._learn(answer)
             lease.keep(sent_at)
             return
-        if answer.is_repeated:  # another node may have created the key
+        if answer.is_repeated:  # an earlier attempt on another node may have created the key
             await lease.end()
         self._request = None
         lease.id = 0
@@ -128,7 +132,7 @@ class Place:
             await self._context.runtime.sleep(PAUSE_SECONDS)
         self._awaited = None
         fields = {"name": self.name, "lease": self.lease.id, "token": self.token}
-        with suppress(Unavailable):  # the lease decides how long this is tried
+        with suppress(Unavailable):  # the caller retries for as long as the lease is valid
             answer = await self._calls._run(_Resume("Lock", fields, True, self._feed))
             if answer.code == NotSupported.status:
                 await self._list()
@@ -160,7 +164,9 @@ class Place:
             lease.stop()
         if not was_there:
             self._gone()
-            # A restore or a recovery keeps the key under another lease, until its holder knows.
+            # After a backup restore or a disaster recovery, the key still exists, but under a
+            # different lease.  Delete it explicitly, now that this holder knows that it has lost
+            # the lock.
             await self._calls.txn(then=[delete_op(self.key)], repeatable=True)
         return was_there
 
@@ -201,9 +207,9 @@ class Place:
     # -- without it ------------------------------------------------------------------------------
 
     async def _create_key(self, value: Value) -> int:
-        """Create the key, unless an earlier attempt has; return the revision of its creation.
+        """Create this process's key in the queue, and return the key's creation revision.
 
-        Returns 0 if the lease has ended.
+        An earlier attempt may already have created the key.  Returns 0 if the lease has expired.
         """
         put = put_op(self.key, value, self.lease.id)
         absent = compare(self.key, "created", 0)
@@ -228,7 +234,11 @@ class Place:
             self._gone()
 
     async def _wait_for_removal(self, key: str, revision: int) -> None:
-        """Return when ``key`` was removed after ``revision``, or when this cannot be known."""
+        """Wait until ``key`` is deleted after ``revision``.
+
+        Also returns if the change history has been compacted, because the deletion may have been
+        missed.
+        """
         async with watch(self._context, "kv", key, revision + 1) as changes:
             async for news in changes:
                 if isinstance(news, Snapshot) or news.event.get("Delete", {}).get("key") == key:
@@ -236,7 +246,7 @@ class Place:
 
 
 class _Resume(Command):
-    """The command Lock with a token, which changes nothing."""
+    """A Lock command that resumes waiting with an existing token, and so counts as a read."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)

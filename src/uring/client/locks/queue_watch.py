@@ -44,20 +44,27 @@ class FollowedQueue:
         return queue_of(self._name, keys.values())
 
     def _needs_lease(self, item: Item) -> bool:
-        """Only its lease tells a key of the queue from data, and events do not name leases."""
+        """Return whether the lease of ``item`` must be fetched from the cluster.
+
+        Only the lease distinguishes a queue entry from user data with a similar key, and watch
+        events do not include leases.
+        """
         found = split_key(key_bytes(item.key))
         is_from_event = item.revision == self._changes.revision and not item.lease
         return is_from_event and found is not None and found[0] == key_bytes(self._name)
 
     async def _read_lease(self, item: Item) -> int:
-        """Return the lease that ``item`` was stored with, or else the present one of its key."""
+        """Return the lease that ``item`` was stored with.
+
+        If the item's revision can no longer be read, return its key's current lease instead.
+        """
         revision = item.revision
         while not self._changes.watch._has_ended:
             try:
                 found = await self._context.calls.get(item.key, revision=revision, detail=True)
             except Unavailable:
                 await self._context.runtime.sleep(RETRY_SECONDS)
-            except (Compacted, BadRequest):  # the first releases cannot read old revisions
+            except (Compacted, BadRequest):  # BadRequest: early releases cannot read old revisions
                 if not revision:
                     raise
                 revision = 0

@@ -36,7 +36,7 @@ class SharedPlace(Place):
         super().__init__(context, name, lease, on_gone)
         self._limit = limit
         self._ahead: dict[str, float] = {}
-        """The limits of the older keys."""
+        """Maps each key ahead of ours in the queue to the ``limit`` that its process requested."""
 
     async def enter(self, value: Value) -> None:
         limit = self._limit
@@ -53,7 +53,7 @@ class SharedPlace(Place):
             await self._follow_queue(self._awaited[1])
         else:
             await self._context.runtime.sleep(PAUSE_SECONDS)
-            with suppress(Unavailable):  # the lease decides how long this is tried
+            with suppress(Unavailable):  # the caller retries for as long as the lease is valid
                 await self._list()
 
     async def _list(self) -> None:
@@ -66,7 +66,10 @@ class SharedPlace(Place):
             self._gone()
 
     async def _follow_queue(self, revision: int) -> None:
-        """Return when the turn has come, the key is gone, or the queue must be listed again."""
+        """Watch the queue until this process holds the lock or its key is deleted.
+
+        Also returns if the watch has missed changes, in which case the queue must be listed again.
+        """
         async with watch(self._context, "kv", f"{self.name}/", revision + 1) as changes:
             async for news in changes:
                 if isinstance(news, Snapshot):
