@@ -32,11 +32,11 @@ class LoadMeter:
 
     _sampled_at: float
     _inherited: float | None = None
-    """The load that the previous owner has measured."""
+    """The load measured by the partition's previous owner, if any."""
     _sum: float = field(default=0.0, init=False)
     _lock: threading.Lock = field(factory=threading.Lock, init=False)
     _samples: deque[float] = field(factory=lambda: deque(maxlen=ERRATIC_SAMPLES), init=False)
-    """The newest first."""
+    """The sampled loads per second, newest first."""
 
     def add(self, amount: float) -> None:
         """Add ``amount`` to the current sample.  This method is thread-safe."""
@@ -55,7 +55,7 @@ class LoadMeter:
             self._sampled_at = now
         if not samples and self._inherited is not None:
             samples.extend([self._inherited] * INHERITED_SAMPLES)
-        # The event loop may have been blocked for the time of several samples.
+        # If the event loop was blocked for several intervals, add one sample for each interval.
         samples.extendleft([rate] * min(SAMPLES, max(1, round(seconds / SAMPLE_SECONDS))))
         recent = list(islice(samples, RECENT_SAMPLES))
         older = list(islice(samples, RECENT_SAMPLES, SAMPLES))
@@ -74,7 +74,11 @@ class LoadMeter:
 
 
 def _is_above(high: list[float], low: list[float]) -> bool:
-    """Return whether samples are clearly above others; one may date from during the change."""
+    """Return whether the samples in ``high`` are clearly above those in ``low``.
+
+    If ``low`` is the long list of older samples, its newest sample may overlap with ``high``,
+    because it may have been taken while the load was changing.
+    """
     if sum(high) * len(low) <= STEP * sum(low) * len(high):
         return False
     return min(high) > max(low) or (len(low) > RECENT_SAMPLES and min(high) > max(low[1:]))

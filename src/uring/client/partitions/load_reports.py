@@ -23,11 +23,12 @@ FAILING_MAX = 100
 REPORT_SAMPLES = 3
 """The minimum number of samples between load reports, which amounts to 12 seconds."""
 NOTICEABLE = 0.06
-"""A report is sent when the loads' absolute changes add up to this fraction of the total."""
+"""A load report is sent when the partitions' loads have changed by this fraction of the total load.
+Increases and decreases both count, and do not cancel out."""
 NOTICEABLE_SUM = 0.02
 """A report is also sent when the total load changes by this fraction."""
 _GOLDEN = 0x9E3779B97F4A7C15
-"""2**64 divided by the golden ratio; its multiples are spread evenly, however many there are."""
+"""2**64 divided by the golden ratio.  Multiplying by it spreads consecutive lease IDs evenly."""
 
 
 @define(eq=False)
@@ -41,9 +42,9 @@ class Report:
     meters: dict[int, LoadMeter] = field(factory=dict, init=False)
     """Maps each partition number to the meter that measures its load."""
     _seen: int = field(default=0, init=False)
-    """The token of the newest partition that the worker has received."""
+    """The fencing token of the newest partition that the worker has received."""
     _failing: set[int] = field(factory=set, init=False)
-    """The partitions whose work fails again and again."""
+    """The numbers of the partitions whose work keeps failing."""
     _loads: dict[int, float] = field(factory=dict, init=False)
     _storing: Cancellable | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
@@ -64,7 +65,10 @@ class Report:
             self._store_soon()
 
     def report_loads(self) -> None:
-        """Start sending periodic load reports, which from then on also list failing partitions."""
+        """Start sending periodic load reports.
+
+        From then on, other changes, such as failing partitions, wait for the next periodic report.
+        """
         self._storing = self._runtime.spawn(self._store_regularly())
 
     def close(self) -> None:
@@ -88,7 +92,8 @@ class Report:
     async def _store_regularly(self) -> None:
         runtime = self._runtime
         stored = self.put_op()
-        # Workers that start together must not report together.
+        # Derive an offset from the lease ID, so that workers that start together do not all report
+        # at the same time.
         period = REPORT_SAMPLES * SAMPLE_SECONDS
         phase = self._lease * _GOLDEN % 2**64 / 2**64 * period
         samples_before, wait = divmod((phase - runtime.wall_time()) % period, SAMPLE_SECONDS)
@@ -118,7 +123,7 @@ class Report:
 
 
 def _has_changed(old: Mapping[int, float], new: Mapping[int, float]) -> bool:
-    """Return whether loads have changed noticeably."""
+    """Return whether the loads have changed enough to justify a new report."""
     if old.keys() != new.keys():
         return True
     changes = [new[number] - old[number] for number in new]

@@ -22,7 +22,7 @@ async def look(client: ClusterCalls, name: str) -> dict[str, Any]:
     """Return the status of the set ``name``, or raise NotFound.  Works with older nodes too."""
     with suppress(NotFound):
         return await client._do("GetPartitions", {"name": name})
-    with suppress(Forbidden):  # a token for this name need not allow the list
+    with suppress(Forbidden):  # the access token may cover this set, but not listing all sets
         for each in await client.all_partitions():
             if each["name"] == name:
                 return each

@@ -43,15 +43,15 @@ class OwnerMap:
     _context: Context
     name: str
     _part: str = ""
-    """With "count", only the number of partitions is followed, and no owner."""
+    """The key suffix to watch: "count" for only the number of partitions, or "" for all keys."""
     last_count: int = field(default=0, init=False)
     _loop: Hashable = field(default=None, init=False)
     _keys: dict[str, Item] | None = field(default=None, init=False)
-    """All keys of these partitions; None before they are known."""
+    """The watched keys of the partition set, or None until they have been loaded."""
     _places: dict[str, tuple[int, int]] = field(factory=dict, init=False)
-    """For the key of each assignment: the number of all partitions then, and that of this one."""
+    """Maps each ownership key to (partition count when it was assigned, partition number)."""
     _owners: dict[tuple[int, int], str] = field(factory=dict, init=False)
-    """The key of the assignment for each value of ``_places``."""
+    """The reverse of ``_places``: maps (partition count, partition number) to the ownership key."""
     _following: Task[None] | None = field(default=None, init=False)
     _changed: Condition = field(init=False)
 
@@ -79,7 +79,8 @@ class OwnerMap:
         count = await self.count()
         number = partition_number(key, count)
         found = self._owners.get((count, number))
-        if found is None:  # after a resize, some partitions still have the former count
+        # Just after a resize, the partition may still be assigned under the old count.
+        if found is None:
             former = {count for count, _ in self._owners}
             found = next(filter(None, (self._owners.get((n, number % n)) for n in former)), None)
         return None if found is None else self._owner(number, found)
@@ -113,7 +114,7 @@ class OwnerMap:
         worker = key.removeprefix(names.owners).partition("/")[0]
         found = self._keys.get(names.workers + worker)
         if found is None:
-            return None  # its lease has ended
+            return None  # the worker's lease has expired or was revoked
         about = {"name": worker, "value": "", "zone": "", **msgspec.json.decode(found.value)}
         return Owner(number, about["value"], self._keys[key].created, about["name"], about["zone"])
 
@@ -138,6 +139,6 @@ class OwnerMap:
             self._owners[place] = key
 
     def _ended(self) -> None:
-        """Fail the waiting calls; the next call begins another watch."""
+        """Handle the end of the watch: wake up waiting calls, and let the next call restart it."""
         self._keys = None
         self._changed.notify()

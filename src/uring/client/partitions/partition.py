@@ -21,7 +21,7 @@ from uring.utils.runtime.base import Condition, Runtime
 T = TypeVar("T")
 LOAD_MAX = 1e100
 STUCK_SECONDS = 10.0
-"""Work that is still running this long after losing its partition is reported."""
+"""How long work may keep running after losing its partition before it is reported as stuck."""
 
 
 @define(eq=False)
@@ -44,13 +44,14 @@ class Partition(FencedKey):
     token: int
     """The fencing token, which increases each time the partition gets a new owner."""
     _is_valid: Callable[[], bool]
-    """Tells whether the lease of the worker is certainly valid."""
+    """Returns whether the worker's lease still allows work to continue."""
     _check_lease: Callable[[], None]
-    """Stops all work if only the clock shows that the lease has ended."""
+    """Stops all the worker's partitions if its lease ran out while the event loop was blocked."""
     _killed_after: Callable[[float], AbstractContextManager[None]]
-    """Returns a context manager that kills this process if it lasts more than these seconds."""
+    """Returns a context manager that kills this process if its block exceeds the given seconds."""
     _on_end: Callable[[Partition], None]
-    """Called, perhaps repeatedly, when the partition is lost and its work has ended."""
+    """Called once the partition is lost and its work has finished.  May be called more
+    than once."""
     _problems: WorkerProblems
     was_offered: bool = False
     """Whether the previous owner gave up the partition because ``work`` kept failing.
@@ -58,9 +59,9 @@ class Partition(FencedKey):
     :meta private:
     """
     _on_failing: Callable[[int, bool], None] = lambda number, is_failing: None
-    """Called with the number of the partition, and whether its work fails again and again."""
+    """Called with the partition's number, and whether its work keeps failing."""
     _meter: LoadMeter | None = None
-    """None unless the worker reports loads."""
+    """Measures this partition's load, or None unless the worker uses ``balance="load"``."""
     stop_within: float | None = field(default=None, init=False)
     """How many seconds ``work`` may take to stop before this process is killed.
 
@@ -74,7 +75,8 @@ class Partition(FencedKey):
     _has_failed: bool = field(default=False, init=False)
     _runs: int = field(default=0, init=False)
     _limit: ExitStack = field(factory=ExitStack, init=False)
-    """Limits the time in which cancelled work must end."""
+    """Holds the timers that report cancelled work as stuck, or kill the process, if the work does
+    not stop in time."""
 
     def __attrs_post_init__(self) -> None:
         self._changed = Condition(self._runtime)
@@ -120,7 +122,8 @@ class Partition(FencedKey):
         """
         if not hasattr(amount, "__float__"):
             raise InvalidType(f"a load must be a number, not {amount!r}")
-        if not (amount == amount and 0 <= amount <= LOAD_MAX):  # a Decimal NaN has no order
+        # Check for NaN first, because comparing a Decimal NaN with ``<=`` raises an exception.
+        if not (amount == amount and 0 <= amount <= LOAD_MAX):
             raise InvalidValue(f"a load must be from 0 to {LOAD_MAX:g}, not {amount!r}")
         if self._meter is not None:
             self._meter.add(float(amount))
@@ -144,7 +147,7 @@ class Partition(FencedKey):
         self._lose("its work failed")
 
     def _set_failing(self, error: str | None) -> None:
-        """Report the last error of work that keeps failing, or None once it has recovered."""
+        """Report that the work keeps failing with ``error``, or pass None once it has recovered."""
         if self._loss is not None:
             return
         self._on_failing(self.number, error is not None)

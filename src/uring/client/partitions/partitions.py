@@ -35,7 +35,8 @@ HURRY_SECONDS = 2.0
 REFUSED_SECONDS = 1.0
 """The delay before a worker tries to join again after a node has refused it."""
 WATCHED_SECONDS = 10.0
-"""A worker whose watch was refused has recovered if its next watches last this long."""
+"""After a worker's watch has failed, the problem counts as resolved once its new watches have run
+for this long."""
 
 
 def check_name(name: str) -> str:
@@ -61,7 +62,7 @@ class Partitions:
     name: str = field(converter=check_name)
     """The name of the partition set."""
     _wanted: int | None = field(converter=check_count)
-    """The number of partitions to create if there are none yet."""
+    """The number of partitions to create if the set does not exist yet."""
     _worker: WorkerOptions
     grace: float = field(converter=_check_grace)
     """How many seconds a named worker's partitions stay reserved after a graceful stop."""
@@ -69,18 +70,18 @@ class Partitions:
     """Whether this worker keeps working on its partitions while no node is reachable."""
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
-    """Notified when there is a new partition, when the worker must stop, and when it has left."""
+    """Notified when this worker receives a partition, is told to stop, or has left the set."""
     _problems: WorkerProblems = field(init=False)
     _count: int = field(default=0, init=False)
     _followed: OwnerMap | None = field(default=None, init=False)
-    """Has the present number of partitions, once its watch has read it."""
+    """The watch that keeps the number of partitions up to date, if one was started."""
     _membership: Membership | None = field(default=None, init=False)
     _joining: Cancellable | None = field(default=None, init=False)
     _is_member: bool = field(default=False, init=False)
     """Whether this worker has joined, and not left yet."""
     _in_loop: InLoop = field(init=False)
     _new: dict[Partition, None] = field(factory=dict, init=False)
-    """Partitions that the iteration has not yielded yet."""
+    """The newly assigned partitions that ``async for`` has not yielded yet, as an ordered set."""
     _is_stopping: bool = field(default=False, init=False)
     _exit: SystemExit | None = field(default=None, init=False)
     _background: BackgroundWorker | None = field(default=None, init=False)
@@ -145,7 +146,7 @@ class Partitions:
         return self._count
 
     def _loading(self) -> Awaitable[object] | None:
-        """Return what :attr:`count` must wait for in the blocking client, if anything."""
+        """Return an awaitable that the blocking client needs before reading ``count``, or None."""
         is_followed = self._followed is not None and self._followed.is_followed
         return None if is_followed or self._joining is not None else self.read_count()
 
@@ -176,7 +177,7 @@ class Partitions:
         large, and NotFound if the set does not exist.
         """
         await partition_count.resize(self._calls, self.name, count)
-        if self._followed is not None:  # whose watch may be a moment behind
+        if self._followed is not None:  # update the cached count now, because its watch may lag
             self._followed.last_count = count
 
     # -- as a worker -----------------------------------------------------------------------------
@@ -190,7 +191,8 @@ class Partitions:
         await self._create()
         await self._join()
         self._is_member = True
-        self._followed = OwnerMap(self._context, self.name, "count")  # it may never get a partition
+        # Watch the count separately, because a worker without partitions would not see a resize.
+        self._followed = OwnerMap(self._context, self.name, "count")
         self._followed.start()
         self._joining = self._runtime.spawn(self._join_again())
         return self
@@ -208,7 +210,7 @@ class Partitions:
         leaving.result()
 
     async def _hurry(self, leaving: Task[None]) -> None:
-        """Stop all work at once; when it has ended, wait only a little for the nodes."""
+        """Stop all work immediately, then give the ``leaving`` task HURRY_SECONDS to finish."""
         assert self._membership
         await self._membership.stop_work()
         if not await leaving.wait(HURRY_SECONDS):
@@ -223,7 +225,9 @@ class Partitions:
         self._problems.joining.resolve()
         try:
             if self._exit is not None and (self._exit.code or not self._worker.name):
-                await self._membership.fail()  # the same work may end the next worker, too
+                # The work called sys.exit(), and might make the next owner exit too.  Leave as if
+                # this worker had crashed, instead of handing the partitions over.
+                await self._membership.fail()
             else:
                 await self._membership.leave(self.grace)
         except UringError as error:
@@ -351,7 +355,10 @@ class Partitions:
     async def _run(
         self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | timedelta | None
     ) -> None:
-        """Like :meth:`run`, but ignore SIGTERM, and run ``work`` in the loop in every client."""
+        """Like :meth:`run`, but without handling SIGTERM.
+
+        ``work`` always runs in the event loop, even in the blocking client.
+        """
         stop_within = check_timeout("stop_within", stop_within)
         async with self:
             async for part in self:
@@ -363,7 +370,7 @@ class Partitions:
     # -- the lease -------------------------------------------------------------------------------
 
     async def _create(self) -> None:
-        """Read the number of partitions, which the first worker stores."""
+        """Read the number of partitions, creating the set if it does not exist yet."""
         self._count = await partition_count.create(self._calls, self.name, self._wanted)
         if self._wanted not in (None, self._count):
             self._runtime.log.warn(
@@ -389,11 +396,11 @@ class Partitions:
         await membership.join()
         before, self._membership = self._membership, membership
         if before is not None and before.is_drained != membership.is_drained:
-            with suppress(UringError):  # the wish has changed during the request
+            with suppress(UringError):  # drain() or undrain() was called while joining
                 await membership.set_drained(before.is_drained)
 
     async def _join_again(self) -> None:
-        """Join again with a new lease whenever the present one, or its key, is gone."""
+        """Rejoin with a new lease whenever this worker loses its lease or its key."""
         problem = self._problems.joining
         trial_seconds = 0.0
         while (ended := self._membership) is not None:
@@ -406,7 +413,8 @@ class Partitions:
             self._runtime.log.info("this worker is rejoining {name}", name=self.name)
             if ended.error is None:
                 trial_seconds = 0.0
-                await self._replace(ended)  # first, so that the partitions can come back
+                # Rejoin before freeing the old partitions, so that this worker can get them back.
+                await self._replace(ended)
                 await self._hand_back(ended)
             else:
                 trial_seconds = WATCHED_SECONDS
@@ -418,7 +426,8 @@ class Partitions:
     async def _replace(self, ended: Membership) -> None:
         while self._membership is ended:
             try:
-                # The number may be gone, too: it was deleted, or an older backup was restored.
+                # Recreate the set if necessary.  It may have been deleted, or an older backup may
+                # have been restored.
                 self._count = await partition_count.create(self._calls, self.name, self.count)
                 await self._join()
             except UringError as error:
@@ -434,7 +443,7 @@ class Partitions:
 
     def _add(self, part: Partition) -> None:
         self._count = part.count
-        if self._followed is not None:  # whose watch may be a moment behind
+        if self._followed is not None:  # update the cached count now, because its watch may lag
             self._followed.last_count = max(self._followed.last_count, part.count)
         self._new[part] = None
         self._changed.notify()

@@ -15,7 +15,7 @@ PAUSE_SECONDS = 1.0
 """The initial delay before failed work is restarted.  It doubles with each failure."""
 PAUSE_SECONDS_MAX = 30.0
 FAILURES_MAX = 5
-"""The number of failures in a row after which another worker gets the partition."""
+"""The number of consecutive failures after which the partition is offered to another worker."""
 
 
 async def serve(
@@ -35,14 +35,15 @@ async def serve(
         part._set_failing(None)
 
     while part.is_held:
-        # Work that has failed, and now runs for longer than any pause, has recovered.
+        # After a failure, the work counts as recovered once it has run for PAUSE_SECONDS_MAX.
         recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
         try:
             await part.run(work(part))
             pause = PAUSE_SECONDS
             failures = 0
             recover()
-        except SystemExit as error:  # it would only end the thread of blocking work
+        # Stop the whole worker.  In blocking work, sys.exit() would stop only its own thread.
+        except SystemExit as error:
             on_exit(error)
             break
         except (Exception, runtime.Cancelled) as error:

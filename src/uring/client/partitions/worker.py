@@ -40,41 +40,44 @@ class Membership:
     _context: Context
     _calls: LeaseCalls
     _partitions: str
-    """The name of the partitions."""
+    """The name of the partition set."""
     _worker: WorkerOptions
     _keeps_on: bool
-    """Whether the work continues until a node confirms that the lease has ended."""
+    """The ``keep_on`` option: if True, work continues until a node confirms the lease is gone."""
     _on_part: Callable[[Partition], None]
-    """Called with each partition that this worker gets."""
+    """Called with each partition that is assigned to this worker."""
     _problems: WorkerProblems
     _replaces: int = 0
-    """The lease of this worker's previous membership, which shows that it has not crashed."""
+    """The ID of this worker's previous lease, or 0.  It is published when the worker rejoins, so
+    that the cluster does not mistake the lost lease for a crash."""
     is_drained: bool = False
-    """Whether the worker was drained, by itself or an operator, and so gets no partitions."""
+    """Whether the worker was drained, by itself or an operator, and so receives no partitions."""
     parts: dict[int, Partition] = field(factory=dict, init=False)
-    """The partitions whose work may be running."""
+    """The partitions whose work may still be running, by partition number."""
     _lease: HeldLease = field(init=False)
     _report: Report = field(init=False)
     _runtime: Runtime = field(init=False)
     _changed: Condition = field(init=False)
-    """Notified when the lease has ended, and when work has ended or was released."""
+    """Notified when the membership ends, work finishes, or partitions are released."""
     has_ended: bool = field(default=False, init=False)
     error: Exception | None = field(default=None, init=False)
-    """The reason why this membership has ended, if a watch has failed."""
+    """The exception that ended this membership, if it ended because a watch failed."""
     _is_leaving: bool = field(default=False, init=False)
     _keeps_parts: bool = field(default=False, init=False)
-    """Whether the partitions are not released, because they wait for this worker, or it fails."""
+    """If True, partitions are not released when their work stops.  They are either reserved for
+    this worker's restart, or the worker is leaving as if it had crashed."""
     _drained_at: int = field(default=0, init=False)
-    """The revision from which ``is_drained`` is known."""
+    """The revision at which ``is_drained`` was last updated.  Older updates are ignored."""
     _following: list[Cancellable] = field(factory=list, init=False)
-    """The watches of the worker's partitions, and of its own key."""
+    """The tasks that watch the worker's partitions and the worker's own key."""
     _renewing: Cancellable | None = field(default=None, init=False)
-    """The renewal of a lease that may have ended, with ``keep_on``."""
+    """With ``keep_on``, the task that keeps trying to renew a lease that may have expired."""
     _to_release: dict[str, Partition] = field(factory=dict, init=False)
-    """The partitions whose work has ended and that must still be released, by their keys."""
+    """The partitions whose work has finished, but that are not released yet, by ownership key."""
     _is_releasing: bool = field(default=False, init=False)
     _successors: dict[int, Partition] = field(factory=dict, init=False)
-    """The partitions that this worker got again before their former work had ended."""
+    """The partitions that were assigned to this worker again while their previous work was still
+    running.  The new work starts when the previous work has finished."""
 
     def __attrs_post_init__(self) -> None:
         self._runtime = self._context.runtime
@@ -107,7 +110,7 @@ class Membership:
             joined = await self._store_worker(state, self._report.put_op())
         except UringError:
             with suppress(UringError):
-                await self._lease.end()  # a node may have stored the key
+                await self._lease.end()  # the failed request may still have stored the worker's key
             raise
         except BaseException:
             self._lease.discard()
@@ -125,7 +128,7 @@ class Membership:
         await self._until_idle(self._warn())
 
     async def _warn(self) -> None:
-        """Name the work that continues although other workers may have got its partitions."""
+        """Log a warning if work is still running one TTL after the lease was lost."""
         await self._runtime.sleep(self._lease.ttl)
         self._runtime.log.warn(
             "this worker's lease has expired; it rejoins {name} when its work on these "
@@ -148,12 +151,13 @@ class Membership:
                     self._stop_all("the worker is stopping")
                     await self._store_stopped(grace)
                 else:
-                    await self._store_worker("leaving")  # each partition moves when its work ends
+                    # Each partition then moves as soon as its own work has finished.
+                    await self._store_worker("leaving")
             except UringError as error:
                 self._runtime.log.info(
                     "partitions move only when all work has stopped: {error}", error=error
                 )
-            finally:  # also if this call is cancelled, because the lease then ends
+            finally:  # stop the work even if cancelled, because the lease will be given up
                 self._stop_all("the worker is stopping")
         await self._until_idle(self._retire(grace))
         await self._lease.end()
@@ -166,7 +170,7 @@ class Membership:
 
     async def set_drained(self, is_drained: bool) -> None:
         if self._is_leaving or self.has_ended:
-            self.is_drained = is_drained  # for the next lease
+            self.is_drained = is_drained  # takes effect when the worker rejoins
             return
         key = f"{self._keys.workers}{self._lease.id}"
         text = self._worker.text("drained" if is_drained else "active", self._replaces)
@@ -207,14 +211,20 @@ class Membership:
         await self._calls.txn(then=[delete_op(waiting)], repeatable=True)
 
     async def _store_stopped(self, grace: float) -> None:
-        """Let the partitions wait for this worker after its lease has ended."""
+        """Reserve this worker's partitions for ``grace`` seconds, so that it can restart.
+
+        The reservation has its own lease, so it outlives the worker's lease.
+        """
         waiting = await self._calls.grant(max(1.0, grace))
         text = msgspec.json.encode({"worker": self._lease.id}).decode()
         key = self._keys.stopped + self._worker.name
         await self._calls.txn(then=[put_op(key, text, waiting)], repeatable=True)
 
     async def _retire(self, grace: float) -> None:
-        """After ``grace`` seconds, let partitions move although other work has not ended."""
+        """End the reservation if some work is still running after ``grace`` seconds.
+
+        The partitions whose work has already finished can then move to other workers.
+        """
         while self._keeps_parts and not self.has_ended:
             await self._runtime.sleep(grace)
             try:
@@ -233,7 +243,7 @@ class Membership:
             self._lease.discard()
 
     def close(self) -> None:
-        """Stop all requests, and let the lease expire."""
+        """Cancel all background tasks, and let the lease expire."""
         self._lease.stop()
         self._report.close()
         for running in (*self._following, self._renewing):
@@ -243,10 +253,11 @@ class Membership:
     # -- the lease -------------------------------------------------------------------------------
 
     async def _store_worker(self, state: State, *also: dict[str, Any]) -> int:
-        """Store the key of the worker, and return its create revision.
+        """Store the worker's key, and return the revision at which the key was created.
 
-        A request that was repeated may have stored the key twice.  The worker may have got
-        partitions in the meantime.
+        If the request was retried, an earlier attempt may have created the key, and the worker may
+        have been assigned partitions since then.  The latest revision would be too late to see
+        them.
         """
         key = f"{self._keys.workers}{self._lease.id}"
         text = self._worker.text(state, self._replaces)
@@ -275,7 +286,7 @@ class Membership:
             self._finish(reason)
 
     async def _keep_on(self) -> None:
-        """Renew the lease, however long that takes, until a node answers that it has ended."""
+        """Keep trying to renew the lease until a node confirms that it no longer exists."""
         while not self.has_ended:
             await self._runtime.sleep(self._lease.ttl / RENEWALS)
             try:
@@ -286,7 +297,7 @@ class Membership:
                 self._runtime.log.info("could not renew a lease: {error}", error=error)
 
     def _finish(self, reason: str) -> None:
-        """Stop all work, because the lease has ended, or the key of the worker is gone."""
+        """End this membership and stop all work, because the lease or the worker's key is lost."""
         if self.has_ended:
             return
         self.has_ended = True
@@ -308,12 +319,16 @@ class Membership:
             async for keys, changed in changes:
                 for key in changed:
                     item = keys.get(key)
-                    # An older key belonged to another worker with this ID, in another cluster.
+                    # Ignore keys created before we joined.  They belong to a worker that had the
+                    # same lease ID in another cluster.
                     if item is None or item.created > joined:
                         self._update(int(key[len(prefix) :]), item)
 
     async def _follow_own_key(self, joined: int) -> None:
-        """Finish when the key of the worker is gone: without it, the worker gets no partitions."""
+        """Watch the worker's own key, to notice when the worker is drained or the key is deleted.
+
+        A deletion ends the membership, because a worker without a key is assigned no partitions.
+        """
         key = f"{self._keys.workers}{self._lease.id}"
         async with FollowedKeys(self._context, key, joined) as changes:
             async for keys, _ in changes:
@@ -324,7 +339,7 @@ class Membership:
         self._finish("this worker's key was deleted")
 
     async def _or_finish(self, work: Callable[[], Awaitable[None]]) -> None:
-        """Await work without which this worker cannot go on."""
+        """Run the essential background task ``work``, and end the membership if it fails."""
         try:
             await work()
         except self._runtime.Cancelled:
@@ -335,7 +350,7 @@ class Membership:
             self._finish(f"its changes cannot be watched: {error}")
 
     def _update(self, number: int, item: Item | None) -> None:
-        """Handle a change of the key of a partition; ``item`` is None if it was deleted."""
+        """Handle a change to a partition's ownership key.  ``item`` is None if it was deleted."""
         part = self._successors.get(number) or self.parts.get(number)
         if part is not None and (item is None or item.created != part.token):
             part.stop(None, "it was assigned to another worker")
@@ -344,7 +359,7 @@ class Membership:
         about = msgspec.json.decode(item.value)
         releasing = self._to_release.get(item.key)
         if releasing is not None and releasing.token == item.created:
-            releasing.next = about.get("next")  # its work must not begin again
+            releasing.next = about.get("next")  # already being released, so do not restart its work
         elif part is None or part.token != item.created:
             if not about.get("released"):
                 self._add(number, item, about)
@@ -379,7 +394,7 @@ class Membership:
             self._begin(part)
 
     def _begin(self, part: Partition) -> None:
-        """Let the work on a partition begin, or release it if this worker cannot keep it."""
+        """Start work on a partition, or release the partition if this worker cannot keep it."""
         self.parts[part.number] = part
         if part._meter is not None:
             self._report.meters[part.number] = part._meter
@@ -389,7 +404,7 @@ class Membership:
             self._on_part(part)
 
     def _ended(self, part: Partition) -> None:
-        """Release a partition whose work has ended."""
+        """Handle the end of a partition's work, and release the partition unless it is reserved."""
         if self.parts.get(part.number) is not part:
             return
         del self.parts[part.number]
@@ -407,9 +422,9 @@ class Membership:
         self._changed.notify()
 
     async def _release(self) -> None:
-        """Tell the keeper which work has ended, in few transactions if many partitions move."""
+        """Mark the stopped partitions as released, in batches, so that they can be reassigned."""
         try:
-            await self._runtime.sleep(0)  # work that ends now is released together
+            await self._runtime.sleep(0)  # let other work finish, so that it joins the same batch
             while self._to_release and not self.has_ended:
                 await self._release_some(list(islice(self._to_release.values(), RELEASES_MAX)))
         finally:
@@ -434,12 +449,16 @@ class Membership:
         fences = [part.fence for part in parts]
         ops = [part.release_op() for part in parts]
         done = await self._calls.txn(fences, ops, repeatable=True)
-        if not done.succeeded and len(parts) > 1:  # one of them already has another owner
+        # A batch fails if any partition already has a new owner, so release each separately.
+        if not done.succeeded and len(parts) > 1:
             for fence, op in zip(fences, ops, strict=True):
                 await self._calls.txn([fence], [op], repeatable=True)
 
     async def _until_idle(self, meanwhile: Awaitable[None]) -> None:
-        """Wait until all work has ended, and is released; then cancel ``meanwhile``."""
+        """Wait until all work has finished and all partitions are released.
+
+        ``meanwhile`` runs in the background, and is cancelled when the wait is over.
+        """
         running = self._runtime.spawn(meanwhile)
         try:
             await self._changed.until(lambda: self.is_idle)

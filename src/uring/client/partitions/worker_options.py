@@ -69,7 +69,7 @@ class WorkerOptions:
 
 
 def worker_name(worker: str | None, name: str | None) -> str:
-    """Return the name that a program has passed as ``worker``, or as its alias ``name``."""
+    """Return the worker's name, from either the ``worker`` argument or its alias ``name``."""
     if worker is not None and name is not None:
         raise InvalidValue("name is an alias for worker; pass only worker")
     return worker or name or ""
@@ -89,7 +89,10 @@ def describe_process() -> dict[str, Any]:
 
 @cache
 def _started_at(pid: int) -> int:
-    """Return the wall-clock time when this process started, or else when it first asked."""
+    """Return the wall-clock time when this process started.
+
+    If the start time is unavailable, return the time of the first call to this function.
+    """
     try:
         fields = Path("/proc/self/stat").read_bytes().rpartition(b") ")[2].split()
         age = monotonic() - int(fields[19]) / os.sysconf("SC_CLK_TCK")

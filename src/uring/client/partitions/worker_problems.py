@@ -1,4 +1,4 @@
-"""The ways in which a worker of partitions or assignments can fail to make progress."""
+"""The problems that a partition or assignment worker reports when it cannot make progress."""
 
 from __future__ import annotations
 
@@ -12,13 +12,16 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 GRACE_SECONDS = 3.0
-"""How long a worker's requests may fail, as they do during a failover."""
+"""How long a worker's requests may fail before it reports a problem.  This covers a failover."""
 FAILURES_REPORTED = 3
-"""The number of failures in a row after which work is reported."""
+"""The number of consecutive failures after which work is reported as failing."""
 
 
 class ProblemGroup:
-    """One problem for any number of partitions or items.  It names the first of them."""
+    """Combines the problems of many partitions or items into a single Problem.
+
+    The report describes the first affected partition or item, and counts the others.
+    """
 
     def __init__(self, problem: Problem, text: str) -> None:
         self._problem = problem
@@ -43,7 +46,7 @@ class ProblemGroup:
 
 
 class WorkerProblems:
-    """The problems of a worker of the partitions ``name``."""
+    """The problems that a worker in the partition set ``name`` can report."""
 
     def __init__(self, context: Context, name: str) -> None:
         kind = "assignments" if name.startswith(PARTITIONS_PREFIX) else "partitions"
