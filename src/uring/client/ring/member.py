@@ -25,9 +25,9 @@ from uring.utils.runtime.twisted import monotonic_clock
 _PAGE = 1000
 _RETRY_SECONDS = 0.2
 _READ_SECONDS = 5.0
-"""The ring is read this often even without events."""
+"""The interval at which the ring is reread, even if no change event arrives."""
 _SENDS = 3
-"""Attempts to send a vnode within one transfer; only missing chunks are repeated."""
+"""The maximum number of attempts per vnode transfer.  A retry sends only the missing chunks."""
 _log = Logger(namespace="uring.ring")
 
 
@@ -75,18 +75,19 @@ class RingMember:
     _frozen: set[int] = field(factory=set, init=False)
     _sending: set[int] = field(factory=set, init=False)
     _pending: list[dict[str, Any]] = field(factory=list, init=False)
-    """Vnodes of this member that are assigned to others."""
+    """The pending handoffs: vnodes that this member still owns, but must send to other members."""
     _last_transfer: int = field(default=0, init=False)
     _seconds: Callable[[], float] = field(init=False)
     _lease: int = field(default=0, init=False)
     _join_call: dict[str, Any] | None = field(default=None, init=False)
-    """The idempotency key and the stamp of a Join that has no answer yet."""
+    """The fields that identify retries of an unanswered Join request, or None if none is
+    pending."""
     _valid_until: float = field(default=0.0, init=False)
-    """The lease has not ended before this time, counted from before the renewal was sent."""
+    """The earliest time at which the lease can expire: one TTL after its last renewal was sent."""
     _socket: WebSocketSession | None = field(default=None, init=False)
     _opening: DeferredLock = field(factory=DeferredLock, init=False)
     _lock: DeferredLock = field(factory=DeferredLock, init=False)
-    """Held while the ring is read, or while a vnode changes its owner."""
+    """Held while reading the ring, and while recording a vnode's new owner."""
     _changed: bool = field(default=True, init=False)
     _read_at: float = field(default=0.0, init=False)
     _running: bool = field(default=False, init=False)
@@ -180,7 +181,7 @@ class RingMember:
     async def _until_done(
         self, action: Callable[[], Awaitable[None]], retried: type[Exception] = UringError
     ) -> None:
-        """Repeat ``action`` after ``retried`` errors, until it succeeds or the member stops."""
+        """Retry ``action`` after each ``retried`` error, until it succeeds or the member stops."""
         while self._running:
             try:
                 await action()
@@ -190,15 +191,15 @@ class RingMember:
             await deferLater(self._client.reactor, _RETRY_SECONDS)
 
     async def _ask(self, command: str, **fields: Any) -> Any:
-        """Return the data of a successful reply; otherwise raise UringError.
+        """Send a ring command, and return the reply's data or raise its error.
 
-        If another node may be able to serve, the next command is sent to another one.
+        If the node seems unavailable, disconnect, so that the next command goes to another node.
         """
         socket = await self._opening.run(lambda: Deferred.fromCoroutine(self._connect()))
         try:
             return (await socket.request_as("MRing", command, **fields)).expect(200).data
         except Overloaded:
-            raise  # as any node would
+            raise  # keep the connection, because other nodes would respond the same way
         except (Unavailable, OutcomeUnknown):
             self._disconnect(socket)  # the node may be cut off from the leader
             raise
@@ -218,14 +219,18 @@ class RingMember:
     def _disconnect(self, socket: WebSocketSession | None) -> None:
         if socket is not None and socket is self._socket:
             self._socket = None
-            self._expect_change()  # events may be missed
+            self._expect_change()  # reread the ring, because we may miss events
             socket.drop()
 
     def _expect_change(self) -> None:
         self._changed = True
 
     async def _join(self) -> None:
-        """Send Join.  Its attempts are one call, so that a late one cannot end the new lease."""
+        """Join the ring with a new lease.
+
+        Retries reuse the same idempotency key.  Otherwise, a delayed earlier attempt could count as
+        another Join, and revoke the new lease.
+        """
         if self._join_call is None:
             self._join_call = await self._new_call()
         try:
@@ -239,7 +244,7 @@ class RingMember:
     async def _new_call(self) -> dict[str, Any]:
         try:
             stamp = await self._ask("Stamp")
-        except BadRequest:  # a node of an earlier release
+        except BadRequest:  # older nodes do not support the Stamp command
             stamp = None
         return {"idempotency_key": os.urandom(16).hex(), "stamp": stamp} if stamp else {}
 
@@ -253,7 +258,8 @@ class RingMember:
             ttl=self.ttl,
             weight=self.weight,
             zone=self.zone,
-            # Later, the node may have been removed.  Older nodes do not know this field.
+            # When rejoining, do not add this member back if it has been removed from the ring.  The
+            # first Join omits the field, because older nodes do not know it.
             **({"add": False} if self._lease else {}),
             **call,
         )
@@ -279,7 +285,8 @@ class RingMember:
     async def _read_ring(self) -> None:
         """Read the ring, and serve exactly the vnodes that this member owns.
 
-        The data of vnodes that were taken without a handoff stays: the new owner does not have it.
+        If a vnode was reassigned without a handoff, its local data is kept, because the new owner
+        has no copy.
         """
         async with self._lock:
             self._changed = False
@@ -290,7 +297,7 @@ class RingMember:
                 try:
                     await self.vnodes.opened(vnode)
                     self._owned.add(vnode)
-                except Exception:  # it is tried again when the ring is read the next time
+                except Exception:  # retried the next time the ring is read
                     _log.failure("vnode {vnode} cannot be opened", vnode=vnode)
             self._read_at = self._seconds()
 
@@ -336,11 +343,11 @@ class RingMember:
             await deferLater(self._client.reactor, _RETRY_SECONDS)
 
     async def _hand_over(self, handoff: dict[str, Any]) -> None:
-        """Try to hand over a vnode, and serve it again if that failed."""
+        """Try to hand over a vnode, and resume serving it if the handoff fails."""
         vnode = handoff["vnode"]
         lease = self._lease
-        is_open = False  # whether a request to finish may still take effect
-        is_finished = False  # whether it may have taken effect
+        is_open = False  # whether a FinishHandoff request may still take effect later
+        is_finished = False  # whether FinishHandoff may have taken effect
         try:
             self._frozen.add(vnode)
             await self.vnodes.frozen(vnode)
@@ -353,7 +360,9 @@ class RingMember:
             is_open = is_finished = is_open and getattr(error, "status", 500) >= 500
             _log.info("could not hand over vnode {vnode}: {error}", vnode=vnode, error=error)
         if is_open and lease == self._lease:
-            await self._until_done(self._join)  # the request has no effect after the old lease
+            # Rejoin to replace the lease.  A delayed FinishHandoff carries the old lease, so it can
+            # no longer take effect.
+            await self._until_done(self._join)
         receiver = handoff["target"] if is_finished else ""
         await self._until_done(lambda: self._settle(vnode, receiver), Exception)
         self._sending.discard(vnode)
@@ -361,7 +370,8 @@ class RingMember:
 
     async def _send(self, handoff: dict[str, Any]) -> None:
         vnode = handoff["vnode"]
-        # Other transfers may begin at the same revision, but fewer than 2**16.
+        # Give the transfer a unique, increasing ID.  The high bits hold the revision, and the low
+        # 16 bits distinguish transfers that begin at the same revision.
         began = self._last_transfer = max(self._last_transfer + 1, handoff["began"] << 16)
         target = (self._client.reactor, handoff["address"], self._client.timeout)
         for more in reversed(range(_SENDS)):
@@ -374,9 +384,10 @@ class RingMember:
             await deferLater(self._client.reactor, _RETRY_SECONDS)
 
     async def _settle(self, vnode: int, receiver: str) -> None:
-        """Read the owner of ``vnode`` after a transfer, and delete it or serve it again.
+        """Check who owns ``vnode`` after a transfer, and act on the result.
 
-        ``receiver`` is the node that has all of its data; empty if there is none.
+        If this member still owns the vnode, it resumes serving it.  The local data is deleted only
+        if the new owner is ``receiver``, the member that received all of the data ("" if none did).
         """
         async with self._lock:
             owner = (await self._ask("GetVnode", vnode=vnode))["owner"]
@@ -405,7 +416,7 @@ def _with_client(
     trust: Trust | None = None,
     token: str | None = None,
 ) -> tuple[Any, ...]:
-    """Return the arguments of a RingMember for those of the deprecated form."""
+    """Convert RingMember's deprecated arguments to the current ones, creating a Client."""
     ca = None if trust is None else trust.file
     cert, key = (trust and trust.certificate) or (None, None)
     client = Client(
