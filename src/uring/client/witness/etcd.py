@@ -34,13 +34,14 @@ _KEEP_ALIVE = "Lease/LeaseKeepAlive"
 class EtcdLease:
     """An etcd lease that the witness renews and revokes.
 
-    ``order`` holds the worker's instructions.  Its ``key`` field is a key that the etcd user may
-    read, and its ``login`` field has the credentials if etcd requires them.
+    ``order`` holds the settings sent by the worker process.  Its ``key`` field names a key that the
+    etcd user may read, and its ``login`` field has the credentials if etcd requires them.
     """
 
     def __init__(self, lease: int, order: dict[str, Any]) -> None:
         self._id = b"\x08" + _number(lease)
-        self._range = _text(1, bytes.fromhex(order["key"])) + b"\x48\x01"  # only count the key
+        # A Range request with ``count_only`` set, so that no value is fetched.
+        self._range = _text(1, bytes.fromhex(order["key"])) + b"\x48\x01"
         self._login = order["login"]
         self._token: bytes | None = None if self._login else b""
 
@@ -57,13 +58,13 @@ class EtcdLease:
 
         if self._token is None:
             found = call("Auth/Authenticate", self._credentials())
-            self._token = found.get(_TOKEN, b"") if found else b""  # logins may be turned off
+            self._token = found.get(_TOKEN, b"") if found else b""  # authentication may be off
         status = 0
         try:
             status = self._renew(call) if method == "POST" else self._revoke(call)
         finally:
             if not status and self._login:
-                self._token = None  # it may have expired
+                self._token = None  # the token may have expired, so log in again next time
         return status
 
     def _credentials(self) -> bytes:
@@ -71,9 +72,14 @@ class EtcdLease:
         return _text(1, name.encode()) + _text(2, _read(file) if file else password.encode())
 
     def _renew(self, call: Any) -> int:
-        """See :meth:`uring.etcd_engine.leases.Leases.keep_alive` for the reason of the read."""
+        """Renew the lease, and confirm the renewal with a linearizable read in the same term.
+
+        :meth:`uring.etcd_engine.leases.Leases.keep_alive` explains why the read is needed.
+        """
         kept = call(_KEEP_ALIVE, self._id)
-        if kept is None or not 0 < kept.get(_TTL, 0) < 1 << 63:  # etcd's gRPC proxy says -1
+        # For a missing lease, etcd returns a TTL of 0.  Its gRPC proxy returns -1, which is decoded
+        # here as a huge unsigned number.
+        if kept is None or not 0 < kept.get(_TTL, 0) < 1 << 63:
             return 0 if kept is None else 404
         read = call("KV/Range", self._range)
         return 200 if read and _term(read) == _term(kept) else 0
@@ -86,7 +92,7 @@ class EtcdLease:
 
 
 def _read(file: str) -> bytes:
-    """Return a password as :func:`uring.utils.inputs.files.read_secret` does."""
+    """Read a password file in the same way as :func:`uring.utils.inputs.files.read_secret`."""
     with open(file, "rb") as opened:
         data = opened.read()
     encoding = "utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig"
@@ -100,7 +106,7 @@ def _term(response: dict[int, Any]) -> int:
 def _call(
     connection: socket.socket, authority: str, name: str, token: bytes, request: bytes
 ) -> dict[int, Any] | None:
-    """Return the fields of the response, or None for an error."""
+    """Make one gRPC call, and return the response's fields, or None if the call fails."""
     headers = {
         b":method": b"POST",
         b":scheme": b"http" if type(connection) is socket.socket else b"https",
@@ -111,7 +117,8 @@ def _call(
         b"hasleader": b"true",
     } | ({b"token": token} if token else {})
     block = b"".join(b"\0" + _literal(each) + _literal(value) for each, value in headers.items())
-    # etcd's gRPC proxy does not answer on a stream whose requests have ended.
+    # Leave the keep-alive stream open, because etcd's gRPC proxy does not respond once the client
+    # has closed its side.
     ending = 0 if name == _KEEP_ALIVE else _END_STREAM
     connection.sendall(
         _PREFACE
@@ -140,7 +147,7 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 def _literal(text: bytes) -> bytes:
-    """Return a string of HPACK (RFC 7541, section 5.2)."""
+    """Encode ``text`` as an HPACK string literal (RFC 7541, section 5.2)."""
     return (bytes([len(text)]) if len(text) < 127 else b"\x7f" + _number(len(text) - 127)) + text
 
 
@@ -153,7 +160,7 @@ def _text(field: int, text: bytes) -> bytes:
 
 
 def _fields(message: bytes) -> dict[int, Any]:
-    """Return the numbers and strings of a message of Protocol Buffers."""
+    """Decode a protobuf message's integer and string fields, keyed by field number."""
     found: dict[int, Any] = {}
     rest = iter(message)
     for tag in rest:

@@ -24,13 +24,17 @@ from uring.utils.runtime.monkey_patching import has_gevent_without_threads
 
 @define(eq=False)
 class WatchedLease:
-    """The connection to the witness for one lease, whose deadlines are shared in ``times``."""
+    """The connection to the witness process for one lease.
+
+    ``times`` holds the lease's deadlines, in memory that is shared with the witness.
+    """
 
     times: MutableSequence[float]
     _channel: socket.socket
     _runtime: Runtime
     _on_wake: Callable[[], None]
-    """Called when the lease may have ended, although timers have not fired."""
+    """Called when the witness reports that the lease may have expired, in case our timers
+    are late."""
     is_connected: bool = field(default=True, init=False)
     _stop_reading: Callable[[], object] = field(init=False)
 
@@ -46,7 +50,7 @@ class WatchedLease:
         self._disconnect()
 
     def _send(self, message: bytes) -> None:
-        with suppress(OSError):  # the witness was killed, or is not running now
+        with suppress(OSError):  # the witness process is dead, or is not reading
             self._channel.send(message)
 
     def _disconnect(self) -> None:
@@ -71,17 +75,18 @@ class Witness:
 
     _runtime: Runtime
     _endpoints: Callable[[], list[str]]
-    """Returns the endpoints, the best one first."""
+    """Returns the nodes' endpoints, in the order in which to try them."""
     _ca: str | None
     _token: str | None
     _etcd: dict[str, Any] | None = None
-    """If the endpoints are those of etcd: see :class:`uring.client.witness.etcd.EtcdLease`."""
+    """The settings for :class:`uring.client.witness.etcd.EtcdLease`, or None if etcd is
+    not used."""
     _certificate: tuple[str, str] | None = None
-    """The files of the client's own certificate and its key."""
+    """The paths of the client certificate and its private key."""
     _control: socket.socket | None = field(default=None, init=False)
     _process: subprocess.Popen[bytes] | None = field(default=None, init=False)
     _has_failed: bool = field(default=False, init=False)
-    """Whether a problem was logged: each renewal may have the same one."""
+    """Whether a warning was already logged.  This avoids repeating it on every lease renewal."""
 
     def __attrs_post_init__(self) -> None:
         """Make the paths absolute, because the witness has another working directory."""
@@ -103,7 +108,7 @@ class Witness:
             "endpoints": self._endpoints(),
             "headers": authorization(self._token),
             "ca": self._ca,
-            "is_etcd": self._etcd is not None,  # for the witness of version 0.2
+            "is_etcd": self._etcd is not None,  # needed by a version 0.2 witness
             "etcd": self._etcd,
             "certificate": self._certificate,
         }
@@ -111,7 +116,7 @@ class Witness:
             channel, memory = self._send(msgspec.json.encode(order), times)
         except OSError as error:
             self._disconnect()
-            os.environ.pop(VARIABLE, None)  # the next renewal starts another witness
+            os.environ.pop(VARIABLE, None)  # so that the next renewal starts a new witness
             self._warn(f"there is no witness for the leases: {error}")
             return None
         return WatchedLease(memory, channel, self._runtime, on_wake)
@@ -137,7 +142,7 @@ class Witness:
             return own, memoryview(mmap.mmap(memory, MEMORY_BYTES)).cast("d")
 
     def _connect(self) -> socket.socket:
-        """Return the connection to a running witness.  Raises OSError if none can be started."""
+        """Return the socket to the witness process, or raise OSError if it cannot be started."""
         if self._process is not None and self._process.poll() is not None:
             code = self._process.returncode
             self._warn(f"the lease witness stopped with exit code {code}; starting another one")
@@ -156,7 +161,7 @@ class Witness:
                 stdin=other.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                start_new_session=True,  # it gets no signals from the terminal of the worker
+                start_new_session=True,  # so that terminal signals such as Ctrl-C do not reach it
             )
         return own
 
@@ -176,7 +181,7 @@ class Witness:
 
 
 def _memory_file() -> IO[bytes]:
-    """Return an empty file without a name, if possible in memory."""
+    """Return an empty anonymous file, which is kept in memory if possible."""
     if hasattr(os, "memfd_create"):
         return open(os.memfd_create("uring-lease"), "r+b")
     import tempfile
@@ -185,10 +190,10 @@ def _memory_file() -> IO[bytes]:
 
 
 def _inherited(runtime: Runtime) -> socket.socket | None:
-    """Return the connection to the witness that is the parent of this process, if there is one."""
+    """Return the socket inherited from a parent witness process (``uring run``), or None."""
     descriptor, _, inode = os.environ.get(VARIABLE, "").partition(":")
     try:
-        # The descriptor may have been closed, and used for something else.
+        # Compare the inode, because the descriptor may have been closed and reused.
         if descriptor and os.fstat(int(descriptor)).st_ino == int(inode):
             return socket.socket(fileno=os.dup(int(descriptor)))
     except (OSError, ValueError) as error:

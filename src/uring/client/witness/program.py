@@ -34,23 +34,24 @@ VARIABLE = "URING_WITNESS"
 format is DESCRIPTOR:INODE.
 """
 BY_WORKER, BY_WITNESS, KILL_AT = range(3)
-"""The positions of three deadlines in the shared memory.  BY_WORKER is when the lease expires
-according to the worker's last renewal, and BY_WITNESS is the same for the witness's last renewal.
-KILL_AT is when to kill the worker.  A value of 0 means that there is no deadline.
+"""The positions of three deadlines in the shared memory.
 
-The first two say when the lease runs out, based on the last renewal by the worker and by the
-witness respectively.  The third says when to kill the worker.  A value of 0 means no deadline.
+BY_WORKER is when the lease expires according to the worker's last renewal, and BY_WITNESS is the
+same for the witness's last renewal.  KILL_AT is when to kill the worker.  A value of 0 means that
+there is no deadline.
 """
 MEMORY_BYTES = 3 * 8
 MARGIN = 0.1
 """The fraction of the TTL kept in reserve, to allow for clock drift and for stopping the work."""
 WAKE = b"w"
-"""The message that tells the witness process to reread the deadlines."""
+"""The message that tells the other process (witness or worker) to recheck the deadlines."""
 RELEASED = b"r"
 """The message that tells the witness process to stop watching a lease."""
 _LATE = 0.4
-"""The witness renews a lease that is valid for less than this share of its TTL.  The worker renews
-it when 0.57 are left."""
+"""The witness renews a lease once less than this fraction of its TTL remains.
+
+A healthy worker renews earlier, when 0.57 of the TTL remains.
+"""
 REVOKE_SECONDS = 20.0
 """How long the witness keeps trying to revoke a dead worker's lease before letting it expire.
 
@@ -58,20 +59,20 @@ Trying for the whole TTL could take days, and ``uring run`` would not exit in th
 """
 _RETRY_SECONDS = 0.05
 _DELAY_SECONDS = 0.25
-"""The time after which the next endpoint or address is asked as well (RFC 8305)."""
+"""How long to wait for a response before also trying the next address (RFC 8305)."""
 _ANSWER_SECONDS = 5.0
 _FINAL = (200, 204, 404)
 _POLL_SECONDS_MAX = 3600.0
-"""poll() refuses timeouts of more than 24 days."""
+"""The longest timeout passed to poll(), which rejects timeouts of more than 24 days."""
 _SECURE = "https://"
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
-"""The Linux system call numbers, which are the same across architectures."""
+"""The Linux system call numbers, which are the same on all architectures."""
 _FILE = os.path.abspath(__file__)
 _PACKAGES = os.path.normpath(os.path.join(_FILE, "../../../.."))
 _PASSED_ON = {
     getattr(signal, name)
     for name in ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2", "SIGWINCH")
-    if hasattr(signal, name)  # Windows imports this module for its constants
+    if hasattr(signal, name)  # Windows lacks some signals, but still imports this module
 }
 
 
@@ -101,7 +102,11 @@ def signal_pidfd(pidfd: int, number: int) -> None:
 
 
 def _system_call(*arguments: int) -> int:
-    """Call Linux directly: builds of Python for old systems, as by conda and uv, lack functions."""
+    """Make a Linux system call through ctypes.
+
+    Python builds that target old systems, such as those from conda and uv, lack the pidfd
+    functions.
+    """
     if sys.platform != "linux":
         raise OSError("this is not Linux")
     try:
@@ -116,7 +121,7 @@ def _system_call(*arguments: int) -> int:
 
 def is_from_terminal(number: int, child: int) -> bool:
     """Return whether the signal is a Ctrl-C that the terminal has also sent to the child."""
-    with suppress(ProcessLookupError):  # it may have ended because of Ctrl-C
+    with suppress(ProcessLookupError):  # Ctrl-C may already have killed the child
         if os.getpgid(child) != os.getpgrp():
             return False
     with suppress(OSError), open("/dev/tty", "rb") as terminal:  # OSError: there is no terminal
@@ -128,7 +133,7 @@ def receive(channel: socket.socket) -> bytes:
     """Return the pending messages on ``channel``, or ``b""`` if the other side has closed it."""
     try:
         return channel.recv(4096)
-    except ConnectionResetError:  # the other side had not read all messages
+    except ConnectionResetError:  # the peer closed the channel with messages still unread
         return b""
 
 
@@ -136,11 +141,12 @@ class LeaseWatcher(Thread):
     """A thread that monitors a worker process on behalf of one of its leases."""
 
     def __init__(self, order: dict[str, Any], channel: int, memory: int, process: int) -> None:
-        """``process`` is a pidfd; ``order`` comes from ``Witness.watch``.
+        """Set up the thread with the settings in ``order``, which come from ``Witness.watch``.
 
-        The file descriptors ``channel``, ``memory`` and ``process`` are closed at the end.
+        ``process`` is the worker's pidfd.  The thread takes ownership of the file descriptors
+        ``channel``, ``memory`` and ``process``, and closes them.
         """
-        super().__init__(daemon=False)  # the program ends after the last lease
+        super().__init__(daemon=False)  # keep the witness running until all leases are handled
         self.lease: int = order["lease"]
         self.ttl: float = order["ttl"]
         self.silent_for: float = order["silent_for"] or float("inf")
@@ -151,7 +157,7 @@ class LeaseWatcher(Thread):
         self._pid: int = order["pid"]
         self._tls_files = order["ca"], order["certificate"]
         if _SECURE in "".join(self.endpoints):
-            _tls_context(*self._tls_files)  # loading takes too long for an urgent request
+            _tls_context(*self._tls_files)  # preload, so that an urgent request is not delayed
         self._channel = socket.socket(fileno=channel)
         self._times = memoryview(mmap.mmap(memory, MEMORY_BYTES)).cast("d")
         os.close(memory)
@@ -168,12 +174,14 @@ class LeaseWatcher(Thread):
             self._channel.close()
 
     def _wait_for_end(self) -> bool:
-        """Return True when the worker is gone, and False when the lease needs no witness any more.
+        """Monitor the worker.  Return True if it died, or False if the lease must not be revoked.
 
-        A connection that was closed does not prove that the process has ended: some programs close
-        all file descriptors.  A process that has ended may have left forked children behind, which
-        may continue its work, and which also hold the channel open.  So both must end.  If only
-        one of them has, the lease is left to expire.
+        The worker counts as dead only once its process has exited and its channel has closed.  A
+        closed channel alone proves nothing, because some programs close all file descriptors.  An
+        exit alone is not enough either, because forked children may continue the work, and they
+        keep the channel open.  If only one of the two events happens, the lease is left to expire.
+
+        Also returns False when the worker releases the lease.
         """
         poll = select.poll()
         alive = {self._channel.fileno(), self._process}
@@ -199,7 +207,7 @@ class LeaseWatcher(Thread):
         return True
 
     def _next_check(self) -> float:
-        """Return the seconds until :meth:`_check` has something to do."""
+        """Return the number of seconds until :meth:`_check` should next be called."""
         now = seconds()
         valid_until = self._valid_until()
         kill_at = self._kill_at()
@@ -220,7 +228,8 @@ class LeaseWatcher(Thread):
             with suppress(ProcessLookupError):
                 signal_pidfd(self._process, signal.SIGKILL)
         elif valid_until and now >= valid_until:
-            # The timers of the worker may be late, because its wall clock was set back.
+            # The lease has run out, so wake the worker.  Its own timers may be late if the wall
+            # clock was set back.
             with suppress(OSError):
                 self._channel.send(WAKE, socket.MSG_DONTWAIT)
         elif (
@@ -229,45 +238,50 @@ class LeaseWatcher(Thread):
             and not self._renewal.is_alive()
             and self._is_busy(now)
         ):
-            # A renewal may take longer than the time until the worker must end.
+            # Renew in another thread, so that a slow request cannot delay killing the worker.
             self._renewal = Thread(target=self._renew, args=(now,), daemon=True)
             self._renewal.start()
 
     def _valid_until(self) -> float:
-        """Return until when the lease is certainly valid, or 0 if the worker has given it up."""
+        """Return the time until which the lease is surely valid, or 0 if the worker gave it up."""
         return self._times[BY_WORKER] and max(self._times[BY_WORKER], self._times[BY_WITNESS])
 
     def _kill_at(self) -> float:
-        """Return when the process must be killed, or 0.
+        """Return the time at which to kill the worker, or 0 for never.
 
-        A worker that is paused, or silent for too long, cannot stop its work itself.  It must be
-        gone before its lease can end.
+        A worker that is paused or blocked cannot stop its own work.  With ``on_stuck="kill"``, it
+        is therefore killed just before its lease can expire.
         """
         if self._times[KILL_AT] or not self.kills_stuck:
             return self._times[KILL_AT]
         return self._valid_until() and self._valid_until() + self.ttl * MARGIN / 2
 
     def _is_busy(self, now: float) -> bool:
-        """Return whether the late worker is just busy, rather than paused or silent too long."""
+        """Return whether a worker that missed a renewal is merely busy, and so should be helped.
+
+        Returns False if the worker is paused, or has not renewed for more than ``silent_for``
+        seconds.
+        """
         renewed_at = self._times[BY_WORKER] - self.ttl * (1 - MARGIN)
         if now - renewed_at > self.silent_for:
             return False
         try:
             with open(f"/proc/{self._pid}/stat", "rb") as file:
                 state = file.read().rpartition(b") ")[2][:1]
-        except OSError:  # the process has just ended, or there is no /proc
+        except OSError:  # the process has just exited, or there is no /proc
             return True
-        return state not in b"Tt"  # stopped by a signal, or by a debugger
+        return state not in b"Tt"  # T and t mean stopped by a signal or a debugger
 
     def _renew(self, now: float) -> None:
         if self._ask("POST", min(_LATE * self.ttl, _ANSWER_SECONDS)) == 200:
             self._times[BY_WITNESS] = now + self.ttl * (1 - MARGIN)
 
     def _ask(self, method: str, limit: float) -> int:
-        """Return the first final status of a request for the lease, or 0 after ``limit`` seconds.
+        """Renew (POST) or revoke (DELETE) the lease, and return the HTTP status.
 
-        The request may be repeated, so each endpoint gets it when the one before has failed or is
-        late.  Threads send it, because the lookup of a name has no timeout.
+        Returns 0 if no conclusive response arrives within ``limit`` seconds.  Duplicate requests
+        are harmless, so the next endpoint is tried as soon as the previous endpoint fails or is
+        slow.  Each request runs in a thread, because DNS lookups have no timeout.
         """
         answers: SimpleQueue[tuple[str, int]] = SimpleQueue()
         endpoints = self.endpoints
@@ -294,7 +308,7 @@ class LeaseWatcher(Thread):
     def _ask_at(
         self, method: str, endpoint: str, answers: SimpleQueue[tuple[str, int]], is_over: Event
     ) -> None:
-        """Ask each address of an endpoint when the one before has failed or is late."""
+        """Try each IP address of ``endpoint``, starting the next when one fails or is slow."""
 
         def ask(address: Any) -> None:
             status = self._request(method, endpoint, address)
@@ -309,13 +323,15 @@ class LeaseWatcher(Thread):
                 if not is_over.is_set():
                     threads.append(_start(ask, address))
                     threads[-1].join(self._delay)
-        if all(each.is_alive() for each in threads):  # one that has failed is soon asked again
+        # Wait only if all requests are still pending.  If any has failed, return now, so that the
+        # caller can retry this endpoint soon.
+        if all(each.is_alive() for each in threads):
             for each in threads:
                 each.join()
         answers.put((endpoint, 0))
 
     def _request(self, method: str, endpoint: str, address: Any) -> int:
-        """Send the request to one result of ``getaddrinfo``.  Return the status, or 0."""
+        """Send the request to one ``getaddrinfo`` result.  Return the status, or 0 on failure."""
         name = endpoint.removeprefix(_SECURE)
         connect = partial(self._connect, endpoint, address)
         request = (
@@ -357,7 +373,7 @@ def _etcd_lease(lease: int, order: dict[str, Any]) -> Any:
 
 
 def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:
-    """Return the same context as the worker has, with the present content of the files."""
+    """Return a TLS context like the worker's, reloading the files if they have changed."""
     return _tls_contexts(ca, tuple(certificate) if certificate else None).current()
 
 
@@ -370,14 +386,16 @@ def _tls_contexts(ca: str | None, certificate: Any) -> Any:
 
 
 def _find_package() -> None:
-    """This program runs without the directories of installed packages."""
+    """Make ``uring`` importable.  The witness starts without site-packages on its path."""
     if _PACKAGES not in sys.path:
         sys.path.append(_PACKAGES)
 
 
 def serve(control: socket.socket) -> None:
     """Start a LeaseWatcher for each lease sent on ``control``, until all worker processes exit."""
-    control.setblocking(True)  # it is not if the worker has a default timeout, as Celery's beat has
+    # The socket is non-blocking if the worker has set a default socket timeout, as Celery beat
+    # does.
+    control.setblocking(True)
     while True:
         order, descriptors, _, _ = socket.recv_fds(control, 2**18, 3)
         if not order:
@@ -399,7 +417,7 @@ def run(command: list[str]) -> int:
         command,
         {**os.environ, VARIABLE: place},
         setsigmask=mask,
-        setsigdef=(signal.SIGPIPE,),  # Python ignores it
+        setsigdef=(signal.SIGPIPE,),  # restore the default action, because Python ignores SIGPIPE
     )
     other.close()
 
@@ -409,8 +427,9 @@ def run(command: list[str]) -> int:
 
     for each in _PASSED_ON:
         signal.signal(each, pass_on)
-    # The threads inherit the blocked signals.  A signal that one of them received would not
-    # interrupt os.wait(), and would not be passed on.
+    # Start the thread while the signals are still blocked, so that it and its own threads inherit
+    # that mask.  A signal delivered to one of those threads would not interrupt os.wait(), and so
+    # would not be forwarded.
     serving = Thread(target=serve, args=(own,), daemon=True)
     serving.start()
     signal.pthread_sigmask(signal.SIG_SETMASK, mask)
@@ -420,15 +439,15 @@ def run(command: list[str]) -> int:
     for each in _PASSED_ON:
         signal.signal(each, signal.SIG_DFL)
     own.shutdown(socket.SHUT_RD)
-    serving.join()  # the worker may have sent a lease just before its end
+    serving.join()  # the worker may have registered a lease just before it exited
     code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else 128 - code
 
 
 if __name__ == "__main__":
     if sys.argv[1:]:
-        sys.exit(run(sys.argv[1:]))  # after the last lease has ended
+        sys.exit(run(sys.argv[1:]))  # Python then waits for the LeaseWatcher threads
     for each in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        # A supervisor may send them to all processes of a service; the witness must end last.
+        # A supervisor may signal all of a service's processes, but the witness must exit last.
         signal.signal(each, signal.SIG_IGN)
     serve(socket.socket(fileno=0))
