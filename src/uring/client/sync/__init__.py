@@ -71,11 +71,11 @@ if TYPE_CHECKING:
     from uring.client import put_op as put_op
     from uring.client.public_errors import *  # noqa: F403
 
-if not TYPE_CHECKING:  # which would take every name for a valid one
+if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     __all__ = sorted({*uring.client.__all__} - {"Subscription", "WebSocketSession"})
 
     def __getattr__(name: str) -> object:
-        """Import a name when it is first used: most programs need few of them."""
+        """Import a public name on first use, because most programs need only a few names."""
         if name in __all__:
             return getattr(uring.client, name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
@@ -141,7 +141,7 @@ class Client(BaseClient):
 
     @classmethod
     def _configured(cls, configuration: Configuration) -> Self:
-        """Return a client that ignores the environment, for the command line."""
+        """Create a client from a ready-made Configuration, as the ``uring`` command does."""
         client = cls.__new__(cls)
         client._configure(configuration)
         return client

@@ -14,25 +14,27 @@ from uring.utils.runtime.threaded import process_loop, run, start
 JobResult: TypeAlias = object
 """The return type of a blocking job, whose result is ignored.
 
-No type means "anything but a coroutine", so an ``async def`` job is rejected only when it starts.
+Python's type system cannot express "anything but a coroutine", so type checkers accept an ``async
+def`` job.  Such a job is rejected at run time instead.
 """
 _ACQUIRING = frozenset({"acquire", "__aenter__"})
 _RELEASING = frozenset({"release", "resign", "__aexit__"})
 _ENDING = _RELEASING | {"close"}
 _BINDING = _ACQUIRING | {"run", "start", "read", "__aiter__", "__anext__"}
-"""After one of these calls, an object belongs to its process."""
+"""The methods that tie an object to the calling process, so that a forked child cannot use it."""
 _INHERITED: dict[str, Any] = {
     "wait_lost": True,
     **dict.fromkeys(("release", "resign", "stop", "close", "__aexit__")),
 }
-"""The results of methods in a forked child, which must not release what its parent holds."""
+"""What these methods return when a forked child calls them on an inherited object.  They do nothing
+there, because the child must not release what its parent holds."""
 
 
 class Facade:
     """A blocking wrapper around an asynchronous object, which is stored in ``_core``."""
 
     _classes: ClassVar[dict[str, type[Facade]]] = {}
-    """The blocking class for the qualified name of each class of the core."""
+    """Maps the qualified name of each asynchronous class to its blocking wrapper class."""
     _instances: ClassVar[WeakValueDictionary[int, Facade]] = WeakValueDictionary()
     _can_fork: ClassVar[bool] = False
     """Whether a forked child can use an object that its parent has used."""
@@ -58,7 +60,10 @@ class Facade:
         Facade._instances.setdefault(id(self._core), self)
 
     def _is_inherited(self, name: str) -> bool:
-        """Return whether a forked child calls the method ``name``; raise if that is not allowed."""
+        """Return whether this object belongs to a parent process, so that the call must be skipped.
+
+        Raises RuntimeError if a forked child may not call the method ``name`` at all.
+        """
         if self._loop is None:
             if name in _BINDING and not self._can_fork:
                 self._loop = process_loop()
@@ -72,31 +77,32 @@ class Facade:
         return True
 
     def _load(self) -> None:
-        """Wait for the data that the core needs for a read, as at the first one in a process."""
+        """Wait until the wrapped object has loaded its data, as needed before the first read."""
         loop = process_loop()
         loading = None if loop.is_caller() else loop.call(self._core._loading)
         if loading is not None:
             run(loading)
 
     def _get(self, read: Callable[[], Any]) -> Any:
-        """Read an attribute of the core."""
+        """Call ``read`` in the event loop to get an attribute of the wrapped object."""
         return process_loop().call(lambda: present(read()))
 
     def _get_held(self, read: Callable[[], Any], in_child: Any) -> Any:
-        """Read an attribute that tells what this process holds; a forked child holds nothing."""
+        """Like :meth:`_get`, but return ``in_child`` in a forked child, which holds nothing."""
         return self._get(read) if self._loop in (None, process_loop()) else in_child
 
     def _call(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        """Call a method that does not wait."""
+        """Call a non-coroutine method in the event loop, and return its result."""
         if self._is_inherited(method.__name__):
             return _INHERITED[method.__name__]
         return process_loop().call(lambda: present(method(*args, **options)))
 
     def _wait(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Any:
-        """Call a coroutine method, and wait for its result.
+        """Call a coroutine method in the event loop, and wait for its result.
 
-        An exception of a signal handler must not leave a lock taken, whose lease would be renewed
-        for ever.
+        A signal handler can raise an exception, such as KeyboardInterrupt, at any point.  If that
+        interrupts acquiring or releasing a lock, this method still releases the lock.  Otherwise,
+        its lease would be renewed forever.
         """
         name = method.__name__
         work = None
@@ -108,9 +114,12 @@ class Facade:
             if name in _ACQUIRING and hasattr(self._core, "_check_caller"):
                 self._core._check_caller(is_block=name == "__aenter__", is_blocking=True)
             if name == "__aexit__" and args[:1] == (GeneratorExit,):
-                args = (BaseException, *args[1:])  # unlike a coroutine, a generator can still wait
+                # Hide GeneratorExit, which would move the cleanup to the background.  Unlike a
+                # coroutine, a blocking generator can still wait while it is being closed.
+                args = (BaseException, *args[1:])
             if name in _ENDING and process_loop().is_caller():
-                # A finalizer has interrupted the client, so it cannot wait for the result.
+                # A finalizer is running inside the client's own code.  Waiting here would deadlock,
+                # so run the method in the background.
                 return process_loop().call_from_thread(lambda: start(method(*args, **options)))
             work = method(*args, **options)
             result = run(work, undo, protected=name in _ACQUIRING or name in _RELEASING)
@@ -124,17 +133,17 @@ class Facade:
             elif name in _RELEASING and not _has_begun(work) and not self._is_inherited(name):
                 run(work or method(*args, **options), protected=True)
             elif name in _ACQUIRING and hasattr(self._core, "_end_block") and not self._core.token:
-                self._core._end_block()  # a signal may have come before the work began
+                self._core._end_block()  # a signal may have arrived before the coroutine started
             raise
         finally:
             if name[:3] == "run":
-                sigterm.restore()  # only the main thread can do it
+                sigterm.restore()  # only the main thread can restore a signal handler
 
     def _undo(self) -> Any:
         return self._core.__aexit__(KeyboardInterrupt, None, None)
 
     def _iterate(self, method: Callable[..., Any], /, *args: Any, **options: Any) -> Iterator[Any]:
-        """Iterate over an asynchronous generator."""
+        """Wrap an asynchronous generator method in a blocking iterator."""
         self._is_inherited(method.__name__)
         items = method(*args, **options)
         loop = process_loop()
@@ -147,7 +156,8 @@ class Facade:
                 yield present(item)
             raise RuntimeError("an iteration cannot continue in a forked child; start a new one")
         finally:
-            # This may be a finalizer, which must not wait.
+            # Close the generator in the background, because this code may run in a finalizer, which
+            # must not block.
             loop.call_from_thread(lambda: start(items.aclose()))
 
 
@@ -167,6 +177,6 @@ def present(value: Any) -> Any:
     if found is None:
         found = Facade._instances[id(value)] = object.__new__(blocking)
         found._core = value
-        if getattr(value, "token", 0):  # it was acquired for the user, as partitions are
+        if getattr(value, "token", 0):  # already held when the user receives it, like a partition
             found._loop = process_loop()
     return found
