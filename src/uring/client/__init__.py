@@ -66,11 +66,11 @@ _MODULES = {
     "websocket_session": ("WebSocketSession",),
 }
 
-if not TYPE_CHECKING:  # which would take every name for a valid one
+if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     __all__ = sorted(name for names in _MODULES.values() for name in names)
 
     def __getattr__(name: str) -> object:
-        """Import a name when it is first used: most programs need few of them."""
+        """Import a public name on first use, because most programs need only a few names."""
         for module, names in _MODULES.items():
             if name in names:
                 globals()[name] = getattr(import_module(f"{__name__}.{module}"), name)

@@ -1,7 +1,7 @@
 """Tracks leases that this process has given up but could not revoke.
 
-A new leader resets every lease to its full TTL.  Unless these leases are revoked after an outage,
-all processes, including this one, would have to wait for their keys to expire.
+A new leader resets every lease to its full TTL.  Unless the abandoned leases are revoked after an
+outage, all processes would have to wait for those leases to expire before taking over their keys.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ class FormerLeases:
         """Revoke ``lease`` in the background.
 
         If ``own_key`` is given as a (key, value) pair, the lease is revoked only if that key still
-        has that value.  A new cluster at the same address may have given the lease ID to another
-        process.
+        has that value.  The check is needed because a new cluster at the same address may have
+        given the same lease ID to another process.
         """
         if self._is_closed or len(self._leases) >= LEASES_MAX:
             return
@@ -82,13 +82,16 @@ class FormerLeases:
             raise
         except OutcomeUnknown as error:
             raise Unavailable(f"no node responded: {error}") from error
-        except UringError as error:  # usually, it has expired
+        except UringError as error:  # usually because the lease has already expired
             self._runtime.log.debug("could not revoke a previous lease: {error}", error=error)
         self._leases.pop(lease, None)
 
 
 class LeaseCalls(KeyCalls):
-    """The key and lease calls of a lease holder.  Abandoned leases are passed to ``former``."""
+    """The key and lease methods for a lease holder.
+
+    ``former`` collects the leases that the holder abandons, and revokes them in the background.
+    """
 
     def __init__(self, transport: Transport, limits: Limits, former: FormerLeases) -> None:
         super().__init__(transport, limits)

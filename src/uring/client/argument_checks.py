@@ -26,7 +26,10 @@ def check_text(name: str, value: Any) -> str:
 
 
 def check_length(what: str, name: str, added: int) -> str:
-    """Return ``name``, which must fit in a key together with ``added`` extra bytes."""
+    """Return ``name``, or raise InvalidValue if it is too long to be part of a key.
+
+    ``added`` is the number of bytes that the rest of the key takes up.
+    """
     size = len(name.encode(errors="replace"))
     most = KEY_BYTES_MAX - added
     if size > most:

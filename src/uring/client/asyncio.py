@@ -18,11 +18,11 @@ from uring.utils.runtime.asyncio import AsyncioRuntime
 if TYPE_CHECKING:
     from uring.client.public_names import *  # noqa: F403
 
-if not TYPE_CHECKING:  # which would take every name for a valid one
+if not TYPE_CHECKING:  # with __getattr__, a type checker would accept misspelt names
     __all__ = [*uring.client.__all__, "ReactorInUse"]
 
     def __getattr__(name: str) -> object:
-        """Import a name when it is first used: most programs need few of them."""
+        """Import a public name on first use, because most programs need only a few names."""
         if name in __all__:
             return getattr(uring.client, name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,6 +1,6 @@
 """The methods that the clients for blocking code, asyncio and Twisted share.
 
-Each recipe is imported when it is first used, so that short programs start quickly.
+Each recipe (locks, schedules and so on) is imported on first use, so that programs start quickly.
 """
 
 from __future__ import annotations
@@ -101,7 +101,9 @@ class BaseClient(KeyCalls, ClusterCalls):
 
     async def __aexit__(self, kind: Any, *raised: object) -> None:
         runtime = self._context.runtime
-        # A discarded task of asyncio does not tell its loop, whose end closes the connections.
+        # If an asyncio task is being garbage-collected, we can neither await nor find out which
+        # event loop it ran in.  Skip the cleanup then: the connections are closed when that loop
+        # shuts down.
         if runtime.has_one_loop or can_await(kind, raised):
             await end_block(runtime, runtime.threadsafe(), self.close, kind, raised)
 

@@ -143,7 +143,7 @@ class ClusterCalls:
             certificate has ``name`` as its common name.
         """
         body: dict[str, Any] = {"role": role, "name": name, "prefixes": list(prefixes)}
-        if certificate:  # earlier releases refuse the field
+        if certificate:  # omitted otherwise, because older nodes reject the field
             body["certificate"] = True
         return await self._do("AddToken", body, repeatable=False)
 
@@ -255,7 +255,7 @@ class ClusterCalls:
         may be out of date, because the node uses its local copy of the data.
         """
         pages = await self._pages("ListLocks", "locks", stale, prefix=prefix)
-        found = {str(each["name"]): each for each in pages}  # a lock can be on several pages
+        found = {str(each["name"]): each for each in pages}  # removes duplicates across pages
         return [found[name] for name in sorted(found)]
 
     async def lock_queue(self, name: str) -> dict[str, Any] | None:
@@ -273,7 +273,7 @@ class ClusterCalls:
         NotFound if there is nobody to remove.
         """
         body = {"name": check_text("the name", name), "token": token}
-        # A repetition would take the lock from its next holder.
+        # Never retry, because a second request could take the lock away from its next holder.
         return await self._do("BreakLock", body, repeatable=False)
 
     async def all_leases(self, stale: bool = False) -> list[dict[str, Any]]:
@@ -284,7 +284,10 @@ class ClusterCalls:
         return await self._pages("ListLeases", "leases", stale, limit=1000)
 
     async def _pages(self, operation: str, name: str, stale: bool, **fields: Any) -> list[Any]:
-        """Return the lists ``name`` of all pages, each of which begins after a lease."""
+        """Fetch every page of a listing, and return the concatenated ``name`` fields.
+
+        Each page's ``after`` field is the lease ID after which the next page starts.
+        """
         found: list[Any] = []
         after = 0
         while after is not None:
@@ -328,7 +331,7 @@ class ClusterCalls:
         return await self._do("GetAllPartitions", stale=stale)
 
     async def _do(self, name: str, fields: Any = None, **options: Any) -> Any:
-        """Run an operation, and return the data of a successful answer."""
+        """Run the REST operation ``name``, and return the response's data or raise its error."""
         return (await self._ask(name, fields, **options)).expect(200, 201).data
 
     async def _ask(
@@ -339,7 +342,11 @@ class ClusterCalls:
         changes: bool = True,
         **options: Any,
     ) -> Answer:
-        """Run an operation, and return any answer.  ``changes`` is false for a POST that reads."""
+        """Run the REST operation ``name``, and return the response, even if it is an error.
+
+        Pass ``changes=False`` for a POST that needs no protection against duplicates, such as one
+        that only reads.
+        """
         operation = Operation(name, {} if fields is None else fields, **options)
         operation.repeatable = self._limits.retry if repeatable is None else repeatable
         if operation.repeatable and changes and not operation.is_read:
@@ -347,10 +354,10 @@ class ClusterCalls:
         return await self._transport.ask(operation, self._limits)
 
     async def _remove(self, name: str, fields: dict[str, Any]) -> Answer:
-        """Run an operation that removes something; raises NotFound if there was nothing."""
+        """Run an operation that deletes something, or raise NotFound if it does not exist."""
         answer = await self._ask(name, fields)
         if answer.is_repeated and answer.code == NotFound.status:
-            return answer  # an earlier attempt, whose answer was lost, has removed it
+            return answer  # already deleted by an earlier attempt, whose response was lost
         return answer.expect(200, 204)
 
 

@@ -20,10 +20,11 @@ from uring.utils.inputs.units import parse_duration
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
 TIMEOUT_SECONDS = 10.0
-"""The default timeout, which is long enough for a leader election or a node's own timeout."""
+"""The default call timeout.  It is long enough to outlast a leader election, or the timeout that a
+node applies to a request."""
 _TIMEOUT_SECONDS_MIN = 0.001
 TESTING_VARIABLE = "URING_TESTING"
-"""The variable that is set while a test node is running; see ``endpoint_override.py``."""
+"""The environment variable that is set while a test node runs; see ``endpoint_override.py``."""
 
 
 class Configuration(NamedTuple):
@@ -84,7 +85,7 @@ def configure(
         from uring.utils.runtime.tls_contexts import authorities
 
         authorities(ca)
-        ca = os.path.abspath(expand(ca))  # it is read again later, perhaps after a chdir
+        ca = os.path.abspath(expand(ca))  # the file is reread later, possibly after a chdir
     token = _default_token(local_token_file) if token is None else token
     authorization(token)
     certificate = _certificate(cert, key)
@@ -94,7 +95,7 @@ def configure(
 
 
 def _certificate(cert: Any, key: Any) -> tuple[str, str] | None:
-    if cert is None:  # the key of the environment belongs only to its certificate
+    if cert is None:  # URING_KEY is used only together with URING_CERT
         cert = getenv("URING_CERT")
         key = key or (cert and getenv("URING_KEY"))
     if not cert and not key:
@@ -123,7 +124,8 @@ def _variable(name: str) -> list[str]:
 
 
 def _warn_of_mistaken_variables() -> None:
-    # URING_CONFIG is no mistake here, because only the command has a settings file.
+    # Skip the warning for URING_CONFIG.  It would recommend URING_SETTINGS, but only the ``uring``
+    # command reads a settings file.
     for warning in mistaken_variables(os.environ.keys() - {"URING_CONFIG"}):
         import logging
 
@@ -131,7 +133,7 @@ def _warn_of_mistaken_variables() -> None:
 
 
 def _addresses(given: Sequence[Any]) -> tuple[tuple[str, ...], str | None]:
-    """Return the endpoints, and the address of etcd if that was given instead."""
+    """Parse the given addresses into a tuple of node endpoints and an etcd address or None."""
     if not given:
         return _running() or (DEFAULT_ENDPOINT,), None
     if any(str(each).startswith(ETCD) for each in given):
@@ -158,7 +160,7 @@ def _running() -> tuple[str, ...]:
 
 
 def _access_to(nodes: tuple[str, ...]) -> tuple[str | None, str | None]:
-    """Return the authority and the token file, if these are the nodes of ``uring up --secure``."""
+    """Return the CA file and token file if ``uring up --secure`` started these nodes."""
     if nodes == (DEFAULT_ENDPOINT,):
         return None, None
     from uring.client import local_cluster
@@ -177,7 +179,10 @@ def _timeout(given: float | timedelta | None) -> float:
 
 
 def _default_token(local_file: str | None) -> str | None:
-    """Return the token of the environment, or else that of ``uring up --secure``."""
+    """Return the access token from the environment, or else the one in ``local_file``.
+
+    ``local_file`` is the token file that ``uring up --secure`` wrote, if any.
+    """
     if file := getenv("URING_TOKEN_FILE"):
         return read_token(file, "URING_TOKEN_FILE")
     if local_file is None or has_token_variable():
@@ -204,5 +209,5 @@ def read_token(file: str, source: str) -> str:
 
 
 def _bare_token(text: str) -> str:
-    """Return a token that may be quoted, or written as a line of an environment file."""
+    """Strip any quotes, and any ``URING_TOKEN=`` prefix, from an access token."""
     return unquote(re.sub(r"^(export\s+)?URING_TOKEN\s*=", "", unquote(text)))

@@ -1,4 +1,7 @@
-"""The state that a client's calls and recipes share: its runtime, transport and witness."""
+"""The state that a client shares with its recipes (locks, schedules and so on).
+
+It includes the runtime, the transport and the witness, a helper process that guards leases.
+"""
 
 from __future__ import annotations
 
@@ -52,19 +55,19 @@ class LoopState:
         self.workers: WeakKeyDictionary[Stoppable, None] = WeakKeyDictionary()
         self.resources: WeakKeyDictionary[Resource, None] = WeakKeyDictionary()
         self.failures: dict[str, str] = {}
-        """The errors that have stopped schedules and timer sets, keyed by their titles."""
+        """The error that stopped each failed background worker, keyed by the worker's title."""
         self._shared: dict[type, dict[Hashable, Any]] = {}
         self.former_leases = FormerLeases(runtime)
         self.disconnect = partial(_disconnect, self.former_leases, transport)
         self._closes_connections = runtime.at_end(self.disconnect)
 
     def shared(self, kind: type[T]) -> dict[Hashable, T]:
-        """Return the dictionary in which recipes keep shared instances of the class ``kind``."""
+        """Return the cache in which this client keeps its shared instances of class ``kind``."""
         return self._shared.setdefault(kind, {})
 
 
 class Context:
-    """A client's configuration and connections, which it passes to each recipe it creates.
+    """A client's configuration and connections, shared by its locks, schedules and other recipes.
 
     A connection belongs to one event loop, so each loop gets its own transport and LoopState.  If
     ``http`` is given, all calls are sent through that HTTP client.
@@ -79,20 +82,20 @@ class Context:
         self.uses_witness = True
         self.job_hooks: list[Callable[[Any], Any]] = []
         self.tracers: dict[str, Any] = {}
-        """The SDKs that ``instrument`` has installed; see ``jobs/tracing.py``."""
+        """The installed tracers, such as "sentry", by name; see ``jobs/tracing.py``."""
         self._configure(configuration)
 
     def _configure(self, own: Configuration) -> None:
         self._own = own
         self.configuration = given = own.in_effect()
-        """The configuration in effect, which is replaced whenever the test node changes."""
+        """The configuration in effect.  It is replaced when a test node starts or stops."""
         self._open_etcd = _prepare_etcd(self.runtime, given) if given.etcd else None
         self._states: dict[Hashable, LoopState] = {}
         if own.follows_tests:
             endpoint_override.followers.add(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """A copy has the same configuration, and no connections."""
+        """Copy or pickle only the configuration, not the connections."""
         changes = {"timeout": self.timeout, "uses_witness": self.uses_witness}
         return Context, (self.runtime, self._own, self._http), changes
 
@@ -131,7 +134,7 @@ class Context:
 
     @property
     def calls(self) -> KeyCalls:
-        """The key and lease calls, using the client's own timeouts."""
+        """The methods for keys and leases, with the client's default timeouts."""
         return self.state.calls
 
     def lease_calls(self, ttl: float) -> LeaseCalls:
@@ -175,7 +178,7 @@ class Context:
         stopped = runtime.start(_until_stopped(workers))
         try:
             await stopped.wait(self.timeout)
-        except runtime.Cancelled:  # for example by a worker whose work has called this
+        except runtime.Cancelled:  # for example, close() was called by work that it just stopped
             if runtime.is_cancelling():
                 raise
         finally:
@@ -190,7 +193,7 @@ class Context:
             await state.witness.close()
         loop = self.runtime.current_loop()
         if self._states.get(loop) is state:
-            del self._states[loop]  # the client can be used again
+            del self._states[loop]  # if the client is used again, it gets a new state
         self._forget_ended_loops()
 
     def _new_state(self, loop: Hashable) -> LoopState:
@@ -214,9 +217,10 @@ class Context:
 
 
 def _prepare_etcd(runtime: Runtime, given: Configuration) -> Callable[[], Transport]:
-    """Return a function that creates the transport of a loop.
+    """Return a function that creates an etcd transport for the current event loop.
 
-    Raises ValueError for an unusable address, and ImportError in the wheel of the client alone.
+    Raises ValueError if the address is invalid, and ImportError if only the client package is
+    installed.
     """
     try:
         from uring.client.etcd.transport import prepare

@@ -26,7 +26,9 @@ async def end_block(
     """
     if can_await(kind, raised):
         await end()
-    else:  # this may be a finalizer, which can run anywhere, also in another thread
+    else:
+        # The garbage collector may be closing the block, possibly in another thread, so schedule
+        # the cleanup in a thread-safe way.
         in_loop(lambda: runtime.spawn(end()))
 
 

@@ -19,7 +19,10 @@ _SUPPORTED = "a dataclass, a TypedDict, or a class of attrs, msgspec or pydantic
 
 @frozen
 class DataType:
-    """The ``data_type`` of a set.  If ``kind`` is None, data is passed on unchanged."""
+    """Converts data for a set of timers or assignments.
+
+    ``kind`` is the ``data_type`` that the user passed.  If it is None, data is not converted.
+    """
 
     kind: Any = None
 
@@ -36,12 +39,13 @@ class DataType:
         return self.kind.__name__ if isinstance(self.kind, type) else repr(self.kind)
 
     def to_json(self, value: Any) -> Any:
-        """Return ``value`` as plain JSON, or raise InvalidType if a job could not get it back."""
+        """Return ``value`` as plain JSON, or raise InvalidType if it cannot be converted back."""
         if self.kind is None:
             return value
         try:
             plain = msgspec.to_builtins(value, str_keys=True, enc_hook=_dump_model)
-            # The constructor of a dataclass or a Struct does not check the types of its fields.
+            # Validate by converting back, because dataclasses and Structs do not check the types of
+            # their fields on construction.
             restored = self._convert(plain)
         except (TypeError, ValueError, RecursionError, msgspec.MsgspecError) as error:
             raise InvalidType(f"data must be of type {self.name}: {error}") from None
@@ -50,7 +54,7 @@ class DataType:
         return plain
 
     def from_json(self, plain: Any) -> Any:
-        """Return stored data as the program's type, or raise InvalidValue."""
+        """Convert stored JSON to the user's type, or raise InvalidValue if it does not match."""
         if self.kind is None:
             return plain
         try:
@@ -59,7 +63,10 @@ class DataType:
             raise InvalidValue(f"the stored data does not fit {self.name}: {error}") from None
 
     def for_listing(self, plain: Any, error: str | None) -> tuple[Any, str | None]:
-        """Return the data and the error to list.  Data that does not fit stays plain JSON."""
+        """Return the (data, error) pair to show in a listing of timers or items.
+
+        If the data does not match the user's type, it is returned as plain JSON, with an error.
+        """
         try:
             return self.from_json(plain), error
         except InvalidValue as problem:
@@ -74,7 +81,10 @@ UNTYPED = DataType()
 
 @lru_cache(maxsize=256)
 def _check_kind(kind: Hashable) -> None:
-    """Raise TypeError for an unsupported type.  The integrations ask again for each call."""
+    """Raise TypeError if ``kind`` is not supported as a ``data_type``.
+
+    The result is cached, because the framework integrations repeat this check on every call.
+    """
     from msgspec.inspect import CustomType, type_info
 
     info = type_info(kind)
@@ -84,7 +94,10 @@ def _check_kind(kind: Hashable) -> None:
 
 
 def _has_same_type(value: Any, restored: Any) -> bool:
-    """Tell a dictionary, or an instance of another class, from the class that has its fields."""
+    """Return whether ``value`` still has its type after the round trip through JSON.
+
+    This rejects a dictionary, or an instance of another class, that merely has the right fields.
+    """
     if isinstance(value, list) and isinstance(restored, list):
         return all(map(_has_same_type, value, restored))
     if isinstance(value, int) and isinstance(restored, float):
@@ -93,7 +106,7 @@ def _has_same_type(value: Any, restored: Any) -> bool:
 
 
 def _is_model(kind: Any) -> bool:
-    """Recognize a pydantic model without importing pydantic."""
+    """Return whether ``kind`` is a pydantic model, without importing pydantic."""
     return isinstance(kind, type) and hasattr(kind, "model_validate_json")
 
 
@@ -101,7 +114,8 @@ def _dump_model(value: Any) -> Any:
     if not _is_model(type(value)):
         raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
     msgspec.to_builtins(value.model_dump(), enc_hook=_refuse_secret)
-    # A field is read by its alias, but not by its serialization_alias.
+    # pydantic reads a field by its ``alias``, but not by its ``serialization_alias``.  Try dumping
+    # with and without aliases, and use the first form that can be read back.
     reasons = []
     for by_alias in True, False:
         plain = value.model_dump(mode="json", by_alias=by_alias, round_trip=True)
@@ -115,7 +129,10 @@ def _dump_model(value: Any) -> Any:
 
 
 def _check_fields_are_read(kind: Any, plain: Any) -> None:
-    """pydantic ignores a field under a name that it does not expect, and uses the default."""
+    """Raise ValueError if loading ``plain`` into the model ``kind`` would lose a field.
+
+    pydantic silently ignores a field with an unexpected name, and uses the default value instead.
+    """
     dump = partial(_load_model(kind, plain).model_dump_json, round_trip=True)
     if dump(exclude_unset=True) != dump():
         raise ValueError(
@@ -132,5 +149,5 @@ def _refuse_secret(value: Any) -> None:
 def _load_model(kind: Any, plain: Any) -> Any:
     if not _is_model(kind):
         raise TypeError(f"{kind!r} cannot be read from JSON")
-    # A strict model accepts a date as a string only in JSON mode.
+    # Validate from JSON text, because otherwise a strict model rejects dates given as strings.
     return kind.model_validate_json(json_text.encode(plain))

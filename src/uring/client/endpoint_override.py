@@ -32,7 +32,7 @@ class _Redirection:
 
 
 _active: list[_Redirection] = []
-"""The last one is in effect."""
+"""The open ``redirected_to`` blocks, oldest first.  The newest block is in effect."""
 
 
 @contextmanager
@@ -50,7 +50,8 @@ def redirected_to(endpoint: str) -> Iterator[None]:
         if place < len(_active):
             _active[place].replaced = own.replaced
         else:
-            if os.environ.get(_ENDPOINTS) != endpoint:  # a fixture has set it, and will restore it
+            # If other code, such as a fixture, has changed the variable, let that code restore it.
+            if os.environ.get(_ENDPOINTS) != endpoint:
                 del own.replaced[_ENDPOINTS]
             _switch(own.replaced, _present_endpoint() != endpoint)
 
@@ -68,7 +69,7 @@ def _present_endpoint() -> str | None:
 
 
 def _switch(variables: Mapping[str, str | None], has_changed: bool = True) -> None:
-    """Set the variables; if the node has changed, let the clients read them again."""
+    """Set the environment variables, and reconfigure the clients if ``has_changed`` is True."""
     from multiprocessing import current_process
 
     for name, value in variables.items():
@@ -76,16 +77,18 @@ def _switch(variables: Mapping[str, str | None], has_changed: bool = True) -> No
             os.environ.pop(name, None)
         else:
             os.environ[name] = value
-    inherited = getattr(current_process(), "_config", {})  # each new Process gets a copy
+    # The multiprocessing module copies this dictionary into each new child process.
+    inherited = getattr(current_process(), "_config", {})
     inherited[__name__] = _ForkServerUpdate()
     for each in list(followers) if has_changed else ():
         each.reconfigure()
 
 
 class _ForkServerUpdate:
-    """Switches a child of multiprocessing to the present node, when the child unpickles this.
+    """When unpickled in a multiprocessing child, points that child at the current test node.
 
-    The children of a fork server inherit the variables from the time at which it was started.
+    Without this, a child of a fork server would see the environment variables as they were when the
+    fork server started.
     """
 
     def __reduce__(self) -> tuple[Any, ...]:

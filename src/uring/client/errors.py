@@ -19,7 +19,7 @@ from uring.utils.runtime.errors import WrongCertificate as WrongCertificate
 
 RETRY_SECONDS = 0.25
 MALFORMED = (AttributeError, KeyError, TypeError, ValueError)
-"""What parsing raises for a response that has another shape."""
+"""The exceptions that parsing can raise if a response has an unexpected structure."""
 
 
 class InvalidType(BadRequest, TypeError):
@@ -43,11 +43,11 @@ def error_from(status: int, answer: Any) -> UringError:
     """
     problem = answer if isinstance(answer, Mapping) else {}
     code, detail, wait = (problem.get(name) for name in ("code", "detail", "retry_after"))
-    detail = detail or problem.get("message")  # in etcd's API
+    detail = detail or problem.get("message")  # etcd's API calls the field "message"
     if not isinstance(detail, str):
         excerpt = " ".join(answer.split())[:200] if isinstance(answer, str) else ""
         detail = f"status {status}" + (f": {excerpt}" if excerpt else "")
-    # A client error had no effect, even if this program does not know its code.
+    # A 4xx status means that the request had no effect, even if its error code is unknown to us.
     unknown = BadRequest if 400 <= status < 500 else ProtocolError
     error = (error_class(code, status) or unknown)(detail, wait if isinstance(wait, int) else None)
     if isinstance(code, str):

@@ -152,12 +152,12 @@ class FencedKey:
         finally:
             resolve(lost, None)
             if running.is_done and isinstance(work, Coroutine):
-                work.close()  # it may never have begun
+                work.close()  # avoids a "never awaited" warning if it never started
         self._raise_loss()
         return result
 
     async def _begin(self, work: Awaitable[T]) -> T:
-        """Await ``work``, unless other tasks have blocked the loop until the key was lost."""
+        """Await ``work``, or raise LockLost if the key was lost before this task could start."""
         self._raise_loss()
         return await work
 
@@ -173,14 +173,16 @@ class FencedKey:
         return await self.run(self._in_thread(partial(function, *args, **kwargs)))
 
     async def _in_thread(self, function: Callable[[], T]) -> T:
-        """Call ``function`` in a new thread, unless the key is lost before that thread runs."""
+        """Call ``function`` in a new thread, or raise LockLost if the key is lost before then."""
         while True:
             results = await self._runtime.to_thread(
                 lambda: [function()] if self.is_held else [], self._start_thread
             )
             if results:
                 return results[0]
-            self._require_held()  # a witness may have renewed the lease at the last moment
+            # The thread skipped the call because the lease seemed to have expired.  Try again if
+            # the witness process has renewed the lease at the last moment.
+            self._require_held()
 
     def _start_thread(self, work: Callable[[], None]) -> None:
         self._runtime._run_in_thread(work)
@@ -196,7 +198,7 @@ class FencedKey:
             raise self._loss
 
     def _check(self) -> None:
-        """Notice a loss that only the clock shows, because the event loop was blocked."""
+        """Check whether the lease ran out while the event loop was blocked, and report it if so."""
 
     def _lose(self, reason: str) -> None:
         if self._loss is not None:

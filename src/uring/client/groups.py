@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 
 
 class _GroupSession(Session):
-    """Watches only its own key, so that a large group causes no traffic for its members."""
+    """Keeps this process registered in a group.
+
+    The session watches only its own key, so that changes to other members cause it no traffic.
+    """
 
     def __init__(
         self, context: Context, folder: str, value: Value, ttl: float, witness: bool
@@ -100,7 +103,7 @@ class Member:
             raise
         if session.error is None:
             session.open()
-        else:  # it was closed before it had its lease
+        else:  # close() was called while the lease was still being granted
             await self.close()
         return self
 

@@ -15,8 +15,10 @@ if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
 
 OUTAGE_SECONDS = 30
-"""How long the health check reports a failed call as a problem.  The problem must expire by itself,
-because a process that is not ready receives no traffic, and so makes no call that could succeed.
+"""How long the health check reports a failed call as a problem.
+
+The problem must expire by itself.  A process that is not ready receives no traffic, so it might
+never make the successful call that would clear the problem.
 """
 
 
@@ -44,9 +46,9 @@ def check_health(context: Context) -> Health:
 
 
 def worker_health(context: Context, health: Callable[[], Health]) -> Health:
-    """Like ``health()``, but also report a worker whose first call has had no response yet.
+    """Return ``health()``, but also report a problem if no node has ever responded.
 
-    Otherwise, a rolling update could replace working processes with ones that cannot connect.
+    Otherwise, a rolling update could replace healthy processes with processes that cannot connect.
     """
     found = health()
     if found and not any(each.transport.has_reached_cluster for each in context.states):

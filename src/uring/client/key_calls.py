@@ -228,7 +228,7 @@ class KeyCalls:
         repeatable: bool = False,
         encode: Encode = encode,
     ) -> Any:
-        """Return the result as JSON, for callers that need only a part of it."""
+        """Like :meth:`txn`, but return the raw JSON result, to avoid parsing all of it."""
         fields = {
             "compare": as_list("compare", compare),
             "then": as_list("then", then),
@@ -271,13 +271,14 @@ class KeyCalls:
         if answer.expect(200, 204, 404).code != 404:
             return answer.data
         if name == "Revoke" and answer.is_repeated:
-            return None  # an earlier attempt, whose answer was lost, has ended it
+            return None  # already revoked by an earlier attempt, whose response was lost
         raise NotFound("the lease does not exist, or has expired")
 
     def _tries(self, subject: str) -> Iterator[KeyCalls]:
-        """Yield calls for each try of a compare-and-swap loop; all tries share one timeout.
+        """Yield a KeyCalls object for each attempt of a compare-and-swap loop.
 
-        Raises Unavailable when there is no time for another try.
+        All attempts share one timeout.  Raises Unavailable when there is no time for another
+        attempt.
         """
         transport = self._transport
         limits = self._limits
@@ -286,13 +287,13 @@ class KeyCalls:
         for tries in count(1):
             yield KeyCalls(transport, limits.after(spent))
             spent = transport.seconds() - began
-            # The outcome of a try that the timeout cuts short would be unknown.
+            # Stop early if the next attempt might time out, because its outcome would be unknown.
             if spent + (2 * spent / tries if tries > 2 else 0) >= limits.timeout:
                 break
         raise Unavailable(f"{subject} kept changing for {limits.timeout:g} s; try again")
 
     async def _run(self, command: Command) -> Answer:
-        """Return any reply to a command."""
+        """Send ``command``, and return the reply, even if it is an error."""
         answer = await self._transport.ask(command, self._limits)
         return command.from_http(answer) if answer.rid is None else answer
 
@@ -300,7 +301,7 @@ class KeyCalls:
         return await self._transport.renew(command, self._limits)
 
     async def _run_once(self, command: Command) -> Answer:
-        """Return any reply to a command whose late copies must have no effect."""
+        """Like :meth:`_run`, but ensure that a retried write is applied only once."""
         if not command.repeatable:
             return await self._run(command)
         answer = await self._transport.ask_once(command, self._limits, _READ_STAMP)
@@ -309,12 +310,14 @@ class KeyCalls:
     async def _write(
         self, name: str, fields: dict[str, Any], repeatable: bool = False, encode: Encode = encode
     ) -> Answer:
-        """Run a command that changes keys."""
+        """Send a write command, with an idempotency key if retries are enabled."""
         transport = self._transport
         if self._limits.retry:
             fields["idempotency_key"] = transport.idempotency_key()
             answer = await self._run_once(Command(name, fields, True, encode=encode))
             if answer.code != NotSupported.status:
                 return answer
-            del fields["idempotency_key"]  # etcd has no room for its marker
+            # The transaction is too large for etcd to also record its idempotency key, so resend it
+            # without that key.
+            del fields["idempotency_key"]
         return await self._run(Command(name, fields, repeatable, encode=encode))

@@ -48,13 +48,13 @@ class HeldLease:
     """The (key, value) pair that proves this lease is ours, even if a new cluster reuses its ID."""
     is_lost: bool = field(default=False, init=False)
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
-    """The deadlines that the witness shares; see :data:`uring.client.witness.program.BY_WORKER`."""
+    """The deadlines shared with the witness; see :data:`uring.client.witness.program.BY_WORKER`."""
     _users: int = field(default=0, init=False)
     _is_discarded: bool = field(default=False, init=False)
     _kill_times: list[float] = field(factory=list, init=False)
     _watched: WatchedLease | None = field(default=None, init=False)
     _renewing: Cancellable | None = field(default=None, init=False)
-    """The timer of the next renewal, or its task."""
+    """The timer for the next renewal, or the task of the renewal that is in flight."""
 
     @property
     def seconds_left(self) -> float:
@@ -91,7 +91,7 @@ class HeldLease:
         self.give_up()
         try:
             if self.id:
-                # NotFound: it has expired, or was revoked by a request whose answer was lost.
+                # NotFound means that the lease has expired, or that an earlier attempt revoked it.
                 with suppress(NotFound):
                     await self.calls.revoke(self.id)
         except (UringError, self.runtime.Cancelled):
@@ -126,7 +126,7 @@ class HeldLease:
         watched, self._watched = self._watched, None
         if watched is not None:
             watched.release()
-            self._times = [0.0] * 3  # frees the memory
+            self._times = [0.0] * 3  # drops the reference to the shared memory
 
     @contextmanager
     def killed_after(self, seconds: float) -> Iterator[None]:
@@ -154,7 +154,8 @@ class HeldLease:
     def _renewed(self, sent_at: float) -> None:
         self._times[BY_WORKER] = sent_at + self.ttl * (1 - MARGIN)
         is_watched = self._watched is not None and self._watched.is_connected
-        if self.witness is not None and not is_watched:  # it was not started yet, or was killed
+        # Register the lease if the witness is not watching it yet, or if the witness was killed.
+        if self.witness is not None and not is_watched:
             self._watched = self.witness.watch(
                 self.check,
                 self._times,
@@ -185,11 +186,11 @@ class HeldLease:
     def _start_renewal(self) -> None:
         timer = self._renewing
         renewal = self.runtime.spawn(self._renew())
-        if self._renewing is timer:  # unless the renewal has ended already
+        if self._renewing is timer:  # False if the renewal has already finished
             self._renewing = renewal
 
     async def _renew(self) -> None:
-        """Renew the lease once; then set the timer for the next time, or report the loss."""
+        """Renew the lease once, then schedule the next renewal or report the lease as lost."""
         interval = self.ttl / RENEWALS
         sent_at = self.runtime.seconds()
         reason = ""
@@ -198,8 +199,11 @@ class HeldLease:
                 reason = self._not_renewed
             else:
                 await self.runtime.timeout(self.seconds_left, self.calls.keep_alive(self.id))
-                interval -= self.runtime.seconds() - sent_at  # the new TTL counts from then
-                if self.seconds_left:  # otherwise, ``is_held`` may have been False already
+                # Count the interval from when the request was sent, as the new TTL does.
+                interval -= self.runtime.seconds() - sent_at
+                # Ignore a renewal that succeeded too late.  Callers may already have seen
+                # ``is_held`` as False, and it must not become True again.
+                if self.seconds_left:
                     self._renewed(sent_at)
         except NotFound:
             reason = "the lease expired or was revoked"
@@ -224,7 +228,8 @@ class HeldLease:
         return f"the lease was not renewed for {self.ttl * (1 - MARGIN):g} s"
 
     def _lose(self, reason: str) -> None:
-        if self.on_stuck == "kill":  # unless :meth:`end` or :meth:`stop` is called first
+        # Have the witness kill this process shortly, unless ``end`` or ``stop`` is called first.
+        if self.on_stuck == "kill":
             insort(self._kill_times, self.runtime.seconds() + self.ttl * MARGIN / 2)
             self._set_kill_time()
         self.give_up()

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 REFRESH_SECONDS = 3.0
-"""How long a forked child waits for fresh values before falling back to its parent's."""
+"""How long a forked child waits for fresh settings before using the values it inherited."""
 START_SECONDS = 1.0
 """How long ``start()`` waits for values in asyncio and Twisted if ``lazy`` is True."""
 _MISSING: Any = object()
@@ -57,15 +57,16 @@ class Settings(Mapping[str, Decoded]):
         self._is_lazy = lazy
         self._loads_in_background = lazy and not self._runtime.has_blocking_work
         self._values: dict[str, Decoded] = {}
-        """Replaced at each change, so that no reader sees a part of a transaction."""
+        """The decoded values.  Each update replaces the whole dictionary, so that readers never see
+        a partly applied transaction."""
         self._stored: dict[str, Item] = {}
         self._invalid: frozenset[str] = frozenset()
         self._revision = 0
         self._is_filled = False
         self._readers: dict[object, set[str]] = {}
-        """For each iteration over the changes, the names that it has not yielded yet."""
+        """For each active :meth:`changes` iterator, the changed names it has not yielded yet."""
         self._seen = self._values
-        """The values when the program has last looked."""
+        """The values as of the last read.  :meth:`changes` first reports what differs from them."""
         self._changed = Condition(self._runtime)
         self._keys: FollowedKeys | None = None
         self._following: Task[None] | None = None
@@ -198,13 +199,13 @@ class Settings(Mapping[str, Decoded]):
         )
 
     def _loading(self) -> Awaitable[object] | None:
-        """Return what a read of the blocking client must wait for, if anything."""
+        """Return an awaitable that the blocking client must wait for before a read, or None."""
         self._follow_again()
         following = self._following
         if self._is_lazy:
             has_failed = following is not None and isinstance(following.error, UringError)
             if following is None or (following.is_done and not (has_failed and self._is_filled)):
-                following = self._begin()  # also after the client was closed
+                following = self._begin()  # also restarts the watch after client.close()
             if not self._is_filled:
                 return self._until_filled(following)
         if self._has_begun():
@@ -235,13 +236,13 @@ class Settings(Mapping[str, Decoded]):
         return self._following
 
     def _follow_again(self) -> None:
-        """Begin another watch in a forked child, and when a test has changed the cluster."""
+        """Restart the watch after a fork, or after a test has redirected the client."""
         runtime = self._runtime
         if self._following is None or not runtime.current_loop():
             return
         is_forked = not self._following.is_done and runtime.has_ended(self._loop)
         has_moved = self._configuration is not self._context.configuration
-        if has_moved and self._is_lazy:  # no read may get the values of the other cluster
+        if has_moved and self._is_lazy:  # discard the values from the previous cluster
             self._values = {}
             self._stored = {}
             self._is_filled = False
@@ -255,7 +256,8 @@ class Settings(Mapping[str, Decoded]):
             async with changes:
                 async for keys, changed in changes:
                     self._revision = changes.revision
-                    # The first result does not name what was deleted since an earlier watch.
+                    # After a restart, ``changed`` omits keys that were deleted while no watch was
+                    # running, so add those keys.
                     self._apply(keys, {*changed, *self._stored.keys() - keys.keys()})
         except UringError as error:
             text = "stopped watching the settings {prefix}: {error}"

@@ -40,7 +40,10 @@ class LocalCluster(NamedTuple):
 
 
 def _is_safe() -> bool:
-    """Return whether only this user can write to the directory: others can create names in /tmp."""
+    """Return whether DIRECTORY belongs to this user, and nobody else can write to it.
+
+    The check is needed because any user could have created that directory in /tmp.
+    """
     try:
         found = DIRECTORY.lstat()
     except OSError:
@@ -78,7 +81,7 @@ def announced(endpoints: Sequence[str], data: Path, access: Access | None = None
         files = list(access or Access())
         file.write(encode({"endpoints": list(endpoints), "data": str(data), "access": files}))
         file.flush()
-        os.rename(file.name, path)  # the file appears with its lock
+        os.rename(file.name, path)  # rename last, so that readers never see the file unlocked
         try:
             yield
         finally:
@@ -117,13 +120,13 @@ def access_to(endpoints: Sequence[str]) -> Access:
 
 
 def _announcements() -> Iterator[tuple[float, dict[str, Any]]]:
-    """Yield the time and the content of the file of each running cluster."""
+    """Yield the modification time and decoded contents of each running cluster's file."""
     for path in DIRECTORY.glob("*.json") if _is_safe() else ():
         try:
             with path.open("rb") as file:
                 try:
                     fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-                    path.unlink()  # the owner was killed
+                    path.unlink()  # the file is not locked, so its ``uring up`` process has died
                     continue
                 except BlockingIOError:
                     cluster = decode(file.read())

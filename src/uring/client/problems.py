@@ -14,23 +14,24 @@ if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
 
 LOG_SECONDS = 60.0
-"""How often a problem that keeps being reported is logged again."""
+"""The minimum interval between log messages about the same ongoing problem."""
 LINGER_SECONDS = 10.0
-"""How long a lapsing problem outlasts the expected next try."""
+"""How long a :class:`LapsingProblem` stays reported after the next attempt was due."""
 TTL = 10.0
-"""How long the doctor still shows the problems of a process that has died."""
+"""The TTL of the published problems: how long ``uring doctor`` shows them after a crash."""
 
 
 class Problem:
-    """A condition that stops some work, and lasts from :meth:`report` until :meth:`resolve`.
+    """A condition that blocks some work, and lasts from :meth:`report` until :meth:`resolve`.
 
-    Create one object for each piece of work.  Report each failed try, and resolve the problem after
-    each success and when the work ends.  Both calls are cheap, never raise, and never wait for the
-    cluster.  Make them in the client's event loop, or in any thread of a blocking client.
+    Create one Problem for each piece of work.  Call :meth:`report` after each failed attempt, and
+    :meth:`resolve` after each success and when the work finishes.  Both methods are cheap, never
+    raise, and never wait for the cluster.  Call them in the client's event loop, or in any thread
+    of a blocking client.
 
     :param subject: A noun phrase, such as "the outbox of the database 'default'".
     :param grace: The problem is ignored unless it is reported again after this many seconds, so
-        that one failed try does not fail a readiness probe.
+        that a single failed attempt does not fail a readiness probe.
     """
 
     def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
@@ -42,9 +43,10 @@ class Problem:
         self._board: _Board | None = None
 
     def report(self, text: str, *, is_certain: bool = False) -> None:
-        """``text`` completes the subject to a sentence, such as "cannot be relayed: REASON".
+        """Report a failed attempt.
 
-        Pass ``is_certain`` to skip the grace period.
+        ``text`` is appended to the subject to form a sentence, so it should read like "cannot be
+        relayed: REASON".  Pass ``is_certain=True`` to skip the grace period.
         """
         runtime = self._context.runtime
         now = runtime.seconds()
@@ -70,9 +72,10 @@ class Problem:
 
 
 class LapsingProblem:
-    """A problem that also ends unless it is reported again.  Use it only in the event loop.
+    """A problem that resolves itself unless it is reported again soon.
 
-    This is for work that may never be tried again here, such as a run that another worker takes.
+    Use it for work that this process may never retry, such as a run that another worker takes over.
+    Its methods must be called in the event loop.
     """
 
     def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
@@ -99,7 +102,7 @@ def reported_problems(state: LoopState) -> list[str]:
 
 
 class _Board:
-    """The problems of a client in one event loop."""
+    """Collects a client's current problems in one event loop, and publishes them to the cluster."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -134,13 +137,18 @@ class _Board:
         elif session is not None:
             self._session = None
             self._context.runtime.spawn(session.close())
-        elif self._reports and self._state in self._context.states:  # unless it was closed
+        # Do not open a new session once the client has been closed.
+        elif self._reports and self._state in self._context.states:
             self._session = _ProblemSession(self._context, self)
             self._session.open()
 
 
 class _ProblemSession(Session):
-    """Publishes a board.  If the token does not allow that, only the doctor misses the problems."""
+    """Stores this process's problems in the cluster, where ``uring doctor`` reads them.
+
+    If the access token does not allow the write, the problems still appear in the log and in
+    ``health()``.
+    """
 
     def __init__(self, context: Context, board: _Board) -> None:
         super().__init__(context, PREFIX, TTL, uses_witness=False)
@@ -150,4 +158,4 @@ class _ProblemSession(Session):
         return ProcessProblems(process_name(), tuple(self._board.reports[:PROBLEMS_MAX])).encode()
 
     async def _abandon(self) -> None:
-        await self.close()  # no work relies on the lease
+        await self.close()  # revoke the lease immediately, because no work relies on it

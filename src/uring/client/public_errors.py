@@ -1,4 +1,4 @@
-"""The errors of nodes and clients, which programs can import beside each ``Client``."""
+"""The exception classes that programs can import from the same module as their ``Client``."""
 
 from uring.client.errors import CertificateExpired as CertificateExpired
 from uring.client.errors import CertificateNotValidYet as CertificateNotValidYet

@@ -48,7 +48,7 @@ class Page:
 
 
 def cursor_after(key: str) -> str:
-    """Return the cursor of a page that ends with ``key``, which need not exist."""
+    """Return the cursor that resumes a listing after ``key``.  The key does not have to exist."""
     return urlsafe_b64encode(key.encode(errors="surrogateescape")).decode().rstrip("=")
 
 
@@ -98,7 +98,8 @@ def parse_item(found: Any) -> Item:
             int(found.get("version", 0)),
         )
     except MALFORMED:
-        with parsing(found, "a key"):  # only now, because entering it costs as much as the parsing
+        # Enter ``parsing`` only after a failure, because it costs as much as parsing the item.
+        with parsing(found, "a key"):
             raise
 
 
@@ -108,7 +109,7 @@ def parse_txn(found: Any) -> TxnResult:
         return TxnResult(bool(found["succeeded"]), int(found["revision"]), results)
 
 
-@define(unsafe_hash=True)  # one is made for each command, and a frozen class would be slower
+@define(unsafe_hash=True)  # not frozen, which would slow down creating a Reply for each command
 class Reply(Status):
     """A node's reply to one command.
 

@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 
-# Partition and ring workers cannot use a session: after losing their lease, they must stop working
-# before they register again.
+# Partition workers and ring members cannot use Session, because it registers again immediately
+# after losing its lease.  They must stop their work first.
 class Session:
     """Keeps a key under the prefix ``folder`` alive with a lease, until :meth:`close` is called.
 
-    If the event loop is blocked, the witness keeps renewing the lease for at least ``silent_for``
-    seconds.
+    If the event loop is blocked, the witness process keeps renewing the lease for at least
+    ``silent_for`` seconds.
     """
 
     def __init__(
@@ -52,7 +52,9 @@ class Session:
         self._context = context
         self._state = context.state
         self._folder = folder.removesuffix("/")
-        self._silent_for = silent_for and silent_for + ttl / RENEWALS  # since the last renewal
+        # Add one renewal interval, because the witness counts from the last renewal, not from when
+        # the event loop became blocked.
+        self._silent_for = silent_for and silent_for + ttl / RENEWALS
         self._uses_witness = uses_witness
         self._is_published = False
         self._changed = Condition(self.runtime)
@@ -72,7 +74,7 @@ class Session:
         raise NotImplementedError
 
     async def _prepare(self) -> None:
-        """Called with a new lease, before the key is stored."""
+        """Called after a new lease is granted, before the session's key is stored."""
 
     def _on_registered(self) -> None:
         """Called when the key is stored under a new lease."""
@@ -107,7 +109,7 @@ class Session:
                 await self.runtime.timeout(min(self.ttl, RELEASE_SECONDS), lease.end())
 
     async def _abandon(self) -> None:
-        """Stop renewing the lease, but leave it to the work that has not finished yet."""
+        """Close the session without revoking its lease, because work may still be running."""
         self.fail(self.runtime.Cancelled())
 
     def fail(self, error: BaseException) -> None:
@@ -143,7 +145,7 @@ class Session:
                     text = "this process cannot register in {folder} yet and will retry: {error}"
                     self.runtime.log.warn(text, folder=self._folder, error=error)
                 has_failed = True
-            # Further changes of the value are then stored together.
+            # Pause, so that several quick changes to the value result in a single write.
             await self.runtime.sleep(RETRY_SECONDS)
 
     async def publish(self) -> None:
@@ -194,7 +196,7 @@ class Session:
             self.publish_soon()
 
     async def _follow(self, followed: FollowedKeys) -> None:
-        """Keep :attr:`keys` up to date.  They must include the key of this process."""
+        """Keep :attr:`keys` in sync with ``followed``, which must cover the session's own key."""
         async with followed:
             async for self.keys, changed in followed:
                 self.revision = followed.revision

@@ -10,16 +10,16 @@ from uring.client.errors import InvalidType
 Value = str | bytes
 """A stored value: a string, or bytes if the value is not valid UTF-8."""
 
-if TYPE_CHECKING:  # the TypeVar of Python 3.11 has no default
+if TYPE_CHECKING:  # typing.TypeVar does not support defaults in Python 3.11
     import typing_extensions
 
     Decoded = typing_extensions.TypeVar("Decoded", default=Any)
     Data = typing_extensions.TypeVar("Data", default=Any)
 else:
     Decoded = TypeVar("Decoded")
-    """The result of the function that decodes settings."""
+    """The return type of the ``decode`` function passed to ``client.settings()``."""
     Data = TypeVar("Data")
-    """The ``data_type`` of a set of timers or items."""
+    """The ``data_type`` passed to ``client.timers()`` or ``client.assignments()``."""
 
 
 def check_value(value: Any) -> Any:

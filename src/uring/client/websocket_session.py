@@ -29,7 +29,7 @@ EventListener = Callable[[dict[str, Any]], None]
 
 
 def _as_runtime(given: Any) -> Runtime:
-    """Return a runtime as it is, and the runtime of a reactor."""
+    """Return ``given`` if it is a Runtime.  Otherwise, wrap it as a Twisted reactor."""
     if isinstance(given, Runtime):
         return given
     from uring.utils.runtime.twisted import TwistedRuntime
@@ -76,7 +76,7 @@ class WebSocketSession:
             (self._abort or self._hang_up)()
 
     def _drop_when_dead(self) -> None:
-        """Ping the node whenever it is quiet, and drop the connection if it does not answer."""
+        """Ping the node whenever the connection is idle, and disconnect if it does not respond."""
 
         def changed() -> None:
             if liveness.is_dead:
@@ -152,7 +152,7 @@ class WebSocketSession:
         return self._ask(message, [rid for rid, _, _ in numbered])
 
     def _ask(self, message: Any, rids: list[int]) -> Future[Any]:
-        """Send a command or a list of them, and return the future of the reply or the replies."""
+        """Send a command or a list of commands, and return a future for the reply or replies."""
         self.send(message)
         future = self._runtime.future()
         replies: dict[int, Reply] = {}
