@@ -57,10 +57,12 @@ class MonotonicReactor:
 
     Unlike :func:`use_monotonic_time`, it doesn't modify the wrapped reactor.
 
-    Twisted's timers use the wall clock.  Setting that clock forward would expire leases early, and
-    setting it back would stop heartbeats.  So this class keeps delayed calls in its own heap and
-    runs them from a single reactor timer.  A background thread runs them through ``callFromThread``
-    if that timer is late.
+    Twisted's timers use the wall clock.  Setting the wall clock forward would expire leases early,
+    and setting it back would stop heartbeats.  This class therefore keeps delayed calls in its own
+    heap, and runs the calls from a single reactor timer.
+
+    Setting the wall clock back still delays that one timer.  A background thread detects the delay,
+    and uses ``callFromThread`` to make the reactor run the due calls.
     """
 
     def __init__(self, reactor: Any, seconds: Callable[[], float] = monotonic_seconds) -> None:

@@ -17,9 +17,9 @@ _LIMIT = "time_limit= stops such runs, and on_stuck='kill' also kills their proc
 
 
 def check_schedules(schedules: Iterable[Mapping[str, Any]]) -> Iterator[Finding]:
-    """Yield findings from a response of GET /schedules.
+    """Yield findings from a response to GET /schedules.
 
-    Nodes of release 0.3 omit some of the response's fields.
+    Nodes running uring 0.3 omit the newer fields, so those fields are treated as optional.
     """
     for each in schedules:
         if each["overdue"] and not (each.get("crashing") and each["running"]):

@@ -213,7 +213,10 @@ class Hub:
                 self._end(subscription, error, resume)
 
     def _may_send(self, following: int | None = None) -> bool:
-        """Return whether replicated changes may be sent.  If not, end all subscriptions to keys."""
+        """Return whether this node may still send key changes to its clients.
+
+        If ``refusal`` returns an error instead, end all watches on keys with that error.
+        """
         problem = self.refusal()
         if problem is not None:
             self.end(problem, following)

@@ -39,9 +39,9 @@ OWNERSHIP_BYTES_MAX = 1024
 def grows(command: Command | Op, state: Readable) -> bool:
     """Return whether ``command`` may grow the state, and so must be refused when space is low.
 
-    Changes to access tokens and hash rings are always allowed, because they are small, and because
-    even removing one element is a write that stores the remaining elements.  Changes to partition
-    owners are allowed too, because they are small and workers would stall without them.
+    Changes to access tokens and hash rings are always allowed.  They are small, and removing a
+    token or a ring node rewrites the whole list, so refusing these writes would block removals.
+    Changes to partition owners are allowed too, because workers would stall without them.
     """
     if isinstance(command, Once):
         command = command.command

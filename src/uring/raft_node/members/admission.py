@@ -81,7 +81,8 @@ class Admission:
             return None
         if hello.applied > self.context.directory.state.applied_index:
             return None
-        # Remember the refused node's address, which is needed to remove it and add it again.
+        # An operator may remove this node from the cluster and add it again.  That needs the
+        # node's address, so record the address although the node is refused.
         self._note(hello)
         return HelloRefused(code="instance", reason=other_data_directory(hello.node_id))
 

@@ -54,9 +54,8 @@ WRITE_BYTES = 1 << 20
 """The approximate size in bytes of each write to a value file.
 
 Small values are combined into writes of this size.  A very large value is written and synced in
-parts of this size, because a journal sync has to wait for all writes already queued on the disk.
-The size stays below 2 MiB, because malloc would request fresh pages from the kernel for every part
-that large.
+parts of this size.  Otherwise, it would fill the disk's queue and stall the syncs of the Raft log.
+Keep the size below 2 MiB: for larger buffers, malloc requests fresh pages from the kernel.
 """
 SUFFIX = ".values"
 MARK = b"\xff"

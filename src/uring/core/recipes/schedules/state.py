@@ -212,7 +212,7 @@ class State:
     def postpone(self) -> Self:
         """Mark the current attempt to be started again later.
 
-        Processes of release 0.4 take this for an interrupted attempt, so they also start it again.
+        A worker that still runs uring 0.4 sees an interrupted attempt, and restarts it too.
         """
         return evolve(self, is_early=False, is_snoozed=True)
 
