@@ -41,6 +41,7 @@ IN_DOCUMENTS = (
     "-load-dark",
     "-cluster",
     "-jobs",
+    "-set",
     "-trouble",
     "-sign-in",
     "-not-a-member",
@@ -50,6 +51,8 @@ TOPS = {"-cluster": "#cluster", "-load": "#partitions"}
 """Where a picture in the documents begins, unless that is the top of the page."""
 VNODES = 64
 START_SECONDS = 180.0
+BACKLOG_SECONDS = 100.0
+"""How long the webhooks fall behind before their charts are shown."""
 HISTORY_SECONDS = 32.0
 """Time for curves and time lines to get a length."""
 FONTS = """<?xml version="1.0"?>
@@ -196,6 +199,30 @@ class Scene:
             await self.stranger.die()
         await self.cluster.stop()
 
+    async def _incident(self, page: Page) -> AsyncIterator[str]:
+        """Let timers fall behind and fail, and yield the name of each view of that."""
+        for name in ("webhooks-1", "trouble-1"):
+            self._start_worker(name)
+        await self.wait(BACKLOG_SECONDS)
+        await page.evaluate("location.hash = '#work'")
+        await page.until_text("is retrying", "mailboxes")
+        yield "-incident"
+        await page.evaluate("location.hash = '#jobs'")
+        await page.until_text("Largest backlogs")
+        yield "-sets"
+        await page.click("#job-sets [data-key=webhooks] a")
+        await page.until_text("Delay until start", "Timers of webhooks")
+        await page.command("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)  # no hovering
+        yield "-set"
+        await page.click("#set-actions button")
+        yield "-pause"
+        await page.click("#confirm-no")
+        await page.type("#cancel-key", "tenant/7")
+        await page.click("#cancel-action button")
+        await page.until("document.getElementById('confirm').open")
+        yield "-cancel"
+        await page.click("#confirm-no")
+
     async def states(self, page: Page) -> AsyncIterator[str]:
         """Bring the cluster into one state after the other, and yield the name of each."""
         first, second, third = self.cluster.servers
@@ -256,6 +283,9 @@ class Scene:
         first.start()
         third.start()
         await self.cluster.clients[0].wait_until_up(START_SECONDS)
+        await page.until_text("3 of 3")
+        async for state in self._incident(page):
+            yield state
         await self.client.add_token("admin", "me")
         await page.go(f"http://{second.address}/")
         await page.until_text("Sign in")

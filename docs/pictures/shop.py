@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import random
 import sys
 import threading
+import time
+from itertools import count
 
-from uring.client.sync import Client, Partition, Run
+from uring.client.sync import Assignment, Client, Partition, Run
 
 ORDERS, SHIPPING, REMINDERS = 128, 32, 37
 TTL = 120
 """Long enough for a busy machine, and for the time without a quorum."""
 RANKS = random.Random(3).sample(range(ORDERS), ORDERS)
 """As usual, a few customers place most orders."""
+MAILBOXES = 40
+TENANTS = ["tenant/7"] * 5 + ["tenant/12"] * 2 + ["tenant/31", "tenant/58"]
+"""The concurrency keys of webhooks.  The first tenant sends more than its limit lets through."""
 
 
 def take_orders(part: Partition) -> None:
@@ -34,10 +40,60 @@ def remind(run: Run) -> None:
         raise ConnectionError(f"no mail server accepts {run.data['email']}")
 
 
+def deliver(run: Run) -> None:
+    run.wait_lost(random.uniform(0.4, 0.8))
+    if run.attempt == 1 and random.random() < 0.1:
+        raise ConnectionError("hooks.example.com responded with 503 Service Unavailable")
+
+
+def charge(run: Run) -> None:
+    # The traceback includes a library's frames, which the dashboard folds.
+    json.loads("<h1>Bad Gateway</h1>")
+
+
+def poll(mailbox: Assignment) -> None:
+    if mailbox.name.startswith("shop-23"):
+        raise PermissionError("the mail server rejected the password")
+    mailbox.wait_lost()
+
+
+def send_webhooks(client: Client) -> None:
+    """Set webhooks faster than they can be delivered, forever."""
+    webhooks = client.timers("webhooks", ttl=TTL)
+    webhooks.start(deliver, per_key=1, retries=5)
+    for event in count(4100):
+        tenant = random.choice(TENANTS)
+        data = {"event": "order.paid", "order": event}
+        webhooks.set(f"{tenant}/order.paid/{event}", after=0, data=data, concurrency_key=tenant)
+        time.sleep(random.uniform(0.05, 0.35))
+
+
+def cause_trouble(client: Client, name: str) -> None:
+    """Run timers that fail or are paused, and items of which one fails."""
+    invoices = client.timers("invoices", ttl=TTL, keep=86400)
+    data = {"customer": 17, "lines": [{"article": "A-113", "cents": 4900}]}
+    invoices.set("customer/17/subscription/2f6c1e0a-77b4-4d0e-9a51/renewal", after=0, data=data)
+    invoices.start(charge, retries=5, backoff=(600, 3600))
+    newsletters = client.timers("newsletters", ttl=TTL)
+    newsletters.pause()
+    newsletters.set_many({f"reader/{number}": {"after": 0} for number in range(120)})
+    newsletters.start(report)
+    mailboxes = client.assignments("mailboxes", 16, worker=name, ttl=TTL)
+    for number in range(1, MAILBOXES + 1):
+        mailboxes.add(f"shop-{number}@example.com")
+    mailboxes.run(poll)
+
+
 def main(endpoints: str, role: str, name: str) -> None:
     client = Client(endpoints)
     if role == "orders":
         client.partitions("orders", ORDERS, worker=name, ttl=TTL, balance="load").run(take_orders)
+        return
+    if role == "webhooks":
+        send_webhooks(client)
+        return
+    if role == "trouble":
+        cause_trouble(client, name)
         return
     for schedule in (
         client.schedule("nightly-report", cron="0 3 * * *", zone="Europe/Berlin"),
