@@ -184,15 +184,16 @@ def _opened(path: Path, node_id: int) -> Iterator[OldDirectory]:
 def _require_only_member(path: Path, old: OldDirectory) -> None:
     """Raise :exc:`DirectoryError` unless this node is its cluster's only member.
 
-    The conversion applies the whole log, including uncommitted entries.  With several members, each
-    could therefore end up with a different state.
+    The conversion applies the whole log, including uncommitted entries.  Those entries can differ
+    between members, so members that each converted their own log could end up with different
+    states.
     """
     identity = old.identity
     if not identity.cluster_id and not old.last_index:
         return  # This is a new node that has not been added to a cluster yet.
-    # Compare instance IDs as well as node IDs.  Suppose that the cluster's first node lost its disk
-    # and is catching up.  The start of the log then lists its node ID as the only member, but with
-    # the instance ID of the lost disk.
+    # Compare instance IDs too, because a node that lost its disk can look like the only member.
+    # While the cluster's first node catches up again, the start of its log lists only its own node
+    # ID, but with the lost disk's instance ID.
     instances = {node_id: member.instance for node_id, member in old.members.items()}
     if instances != {identity.node_id: identity.instance_id}:
         raise DirectoryError(

@@ -79,7 +79,7 @@ class Keyspace:
             self.revision = int.from_bytes(value)
 
     def store(self) -> None:
-        """Write the leases and the current revision, at which the change history starts."""
+        """Write the leases and the current revision, and start the change history there."""
         for lease_id, lease in self.leases.items():
             self.records.put(b"l" + lease_id.to_bytes(8), _TRIPLE.pack(*astuple(lease)))
         self.records.put(b"n", _PAIR.pack(self.last_lease, len(self.leases)))
@@ -103,8 +103,7 @@ class Keyspace:
     def create(self, name: bytes, value: bytes, revision: int, lease: int = 0) -> None:
         """Create the key ``name`` at ``revision``, without incrementing the current revision.
 
-        This is for the ring and the tokens, which are keys in the current format but not in format
-        1.
+        Use this for data that format 1 did not store as keys: the ring and the access tokens.
         """
         self._store(name, new_record(None, revision, value, lease), lease)
 

@@ -108,8 +108,8 @@ class OldDirectory:
     def entries(self) -> Iterator[Entry]:
         """Yield all log entries that have not been applied to the state.
 
-        This includes entries past the stored commit index.  The stored index can lag behind the
-        real one, so even those entries may have been acknowledged to a client.
+        This includes entries past the stored commit index.  That index can lag behind the real
+        commit index, so those entries may be committed and acknowledged to a client too.
         """
         if self._is_log_replaced:
             return
@@ -168,8 +168,8 @@ def _copy_database(database: Path, copy: Path) -> None:
     """Copy a database, using hard links for the files that LevelDB will never write to.
 
     LevelDB numbers all its files in one sequence.  Files with a lower number than the first
-    write-ahead log never change, so they are linked.  A table with a higher number may be
-    unfinished, and LevelDB would overwrite it, so it is really copied.
+    write-ahead log never change, so they are linked.  A table with a higher number must be copied:
+    it may be unfinished, and LevelDB would then overwrite the original through the link.
     """
     copy.mkdir()
     files = [file for file in database.iterdir() if file.is_file()]

@@ -157,9 +157,9 @@ class State:
     def store(self) -> None:
         """Finish the conversion by writing out everything that is still held in memory.
 
-        The conversion counts as one new revision, at which the change history starts.  A watch that
-        has seen every earlier change can therefore resume.  A watch that is further behind gets a
-        snapshot.
+        The conversion counts as one new revision, and the change history starts there.  A watch
+        that had seen every earlier change can resume.  A watch that is further behind gets a
+        snapshot, because the changes that it missed are not in the history.
         """
         self._keyspace.revision += 1
         if self._ring is not None:

@@ -174,8 +174,8 @@ class IdempotencyKeys:
     def store(self) -> None:
         """Write the idempotency keys, so that a retried request is not applied a second time.
 
-        The stored results are dropped, because they could never be returned.  A retry gets the
-        stored result only if the command's hash matches, and format 1 encodes commands differently.
+        The stored results are dropped.  A result is returned only to a retry whose command has the
+        same hash, and no hash can match, because format 1 encodes commands differently.
         """
         records = self._keyspace.records
         size = 0

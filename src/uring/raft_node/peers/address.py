@@ -58,8 +58,8 @@ def _is_host_port(text: str) -> bool:
 
 def client_endpoint(reactor: Any, text: str) -> IStreamClientEndpoint:
     """Return a client endpoint for the address ``text``.  Raises ValueError if it is invalid."""
-    # Import lazily, because these modules are slow to load (they import TLS support).  The command
-    # line imports this module, so every command would start more slowly.
+    # Import lazily, because these modules are slow to load (they import TLS support).  At the top
+    # of this module, they would slow down the start of every ``uring`` command.
     from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint, clientFromString
 
     from uring.utils.runtime.twisted_hostnames import HostEndpoint

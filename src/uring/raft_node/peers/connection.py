@@ -269,8 +269,8 @@ class PeerConnection(Protocol):
             self._refuse(refusal)
             return
         # If the dialled address led to the wrong node, close the connection before the handshake
-        # completes.  Otherwise the peer would take it as a replacement for this node's existing
-        # connection to it.
+        # completes.  Otherwise that node would drop its existing connection from this node in
+        # favour of the new one.
         if self.dialled is not None and self.owner.is_misled(self.dialled, hello):
             self.close()
             return
@@ -328,9 +328,9 @@ class PeerConnection(Protocol):
     def send(self, messages: Sequence[PeerMessage]) -> bool:
         """Send ``messages``.  Return False if any were dropped, e.g. because the outbox is full.
 
-        A large list is split in halves before it is encoded, so that the outbox's limit is checked
-        for each part.  The outbox therefore exceeds its limit by at most one message or
-        :data:`BUFFER_BYTES`, and dropped messages are never encoded.
+        A large list is split in halves recursively, and the outbox's limit is checked before each
+        part is encoded.  The outbox therefore exceeds its limit by at most one part (a single
+        message, or about :data:`BUFFER_BYTES`), and no time is spent on encoding dropped parts.
         """
         limits = self.owner.limits
         half = len(messages) // 2
@@ -368,7 +368,8 @@ class PeerConnection(Protocol):
 def _entry_bytes(messages: Sequence[PeerMessage]) -> int:
     """Return the total size of the log entries in the Appends among ``messages``.
 
-    Other large messages need not be counted, because they are always sent one at a time.
+    This estimates whether the list should be split.  Other kinds of message can be ignored, because
+    the large ones are always sent alone.
     """
     return sum([data_size(each.entries) for each in messages if type(each) is Append])
 

@@ -9,8 +9,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 RECENT_SECONDS = 30.0
-"""How long a problem is shown after it last occurred.  A problem that has not recurred for this
-long counts as resolved, because it would otherwise recur at every connection attempt."""
+"""How long a problem is shown after it last occurred.  An unresolved problem recurs at every
+connection attempt, so a problem that stays away for this long counts as resolved."""
 PROBLEMS_MAX = 64
 """The maximum number of problems kept.  A limit is needed because any program that connects to the
 port can cause new problems."""
@@ -24,8 +24,7 @@ _TEXTS = {
     "refused": "{where} cannot be reached, still retrying: {reason}",
     "unreachable": "{where} cannot be reached, still retrying: {reason}",
 }
-"""Log message formats by problem code.  All other codes are refused handshakes, which share a
-default format."""
+"""Log message formats by problem code.  Any other code is logged as a refused handshake."""
 
 
 @define

@@ -78,8 +78,8 @@ class Mesh:
     on_answer: Callable[[str, Hello | HelloRefused | Failure], None] = _ignore
     """Called with the address and the outcome of each outgoing connection attempt."""
     on_replaced: Callable[[], None] = _ignore
-    """Called when a member refuses this node because the cluster knows this node's ID with a
-    different data directory."""
+    """Called when a member refuses this node because the cluster has recorded a different data
+    directory (instance ID) for this node's ID."""
     factory: ConnectionFactory = field(init=False)
     """The factory for incoming connections."""
     node_id: int = field(init=False)
@@ -199,7 +199,7 @@ class Mesh:
             connection.close()
 
     def renew_all(self, but: int = 0) -> None:
-        """Close all connections except those to the node ``but``, even in mid-handshake."""
+        """Close all connections, including those in mid-handshake, except to the node ``but``."""
         for connection in list(self._connections):
             if connection.claims is None or connection.claims.node_id != but:
                 connection.close()
@@ -242,10 +242,10 @@ class Mesh:
         """Start using a connection whose handshake has completed."""
         connections = self._ready.setdefault(hello.node_id, [])
         for old in list(connections):
-            # Close the old connections that the new connection replaces.  If the peer has connected
-            # again, its previous incoming connection is half-open or about to close.  If the peer's
-            # instance ID has changed, the old connections lead to a node that the peer has
-            # replaced.
+            # Close an old connection in two cases.  If both connections are incoming, the peer has
+            # reconnected, so the old one is half-open or about to close.  If the instance IDs
+            # differ, the old connection leads to a previous node with the same ID, which the peer
+            # has replaced.
             is_again = connection.dialled is None and old.dialled is None
             if is_again or (old.peer and old.peer.instance_id != hello.instance_id):
                 connections.remove(old)
@@ -312,15 +312,15 @@ class Mesh:
 
     def refused(self, connection: PeerConnection, refusal: HelloRefused, by_peer: bool) -> None:
         if refusal.code == "self":
-            # This node has dialled itself, so it sees both ends of the connection.  The accepting
-            # end notices first and sets _met_itself.  The dialling end trusts the refusal only if
-            # that flag is set, because any program could send such a refusal.
+            # This node has dialled itself, so this method is called for both ends of the
+            # connection.  The accepting end comes first, and sets _met_itself.  The dialling end
+            # believes the refusal only if that flag is set, because any program could forge it.
             if not by_peer:
                 self._met_itself = True
             elif connection.dialled is not None and self.is_misled(connection.dialled, self.me()):
                 connection.refusal = None
-                # The address should lead to another node.  Setting ``claims`` keeps closed() from
-                # reporting this attempt to on_answer.
+                # The address belongs to another node, so do not record it as this node's own.
+                # Setting ``claims`` keeps closed() from reporting this attempt to on_answer.
                 connection.claims = self.me()
             elif connection.dialled is not None and self._met_itself:
                 self._own_addresses.add(connection.dialled)

@@ -57,7 +57,8 @@ class AdminRequest(_Addressed, frozen=True, kw_only=True):
 
     ``age`` is the time since the client's request, in microseconds.  ``confirm`` asks for an
     AdminReply on success as well as on failure.  ``idempotency_key`` and ``stamp`` let the leader
-    recognize a retry.  They are copied from the client's request, if that request has a ``stamp``.
+    recognize a client's retry (see :mod:`uring.core.keyspace.idempotency`).  Both are set only if
+    the client's request has an idempotency stamp.
     """
 
     action: str
@@ -139,11 +140,12 @@ class Report(_Addressed, frozen=True, kw_only=True):
     - ``stamp`` is the sender's time.  ``echo`` is the last ``stamp`` that the sender got from the
       receiver, and ``held`` is how long ago that ``stamp`` arrived.  All three are in microseconds.
       Together they let each side calculate the round-trip time.
-    - ``is_member`` is False if the sender is a member but the receiver is not, as of the applied
-      index in ``body``.
-    - ``has_watches`` tells the leader that the sender needs new entries without delay.
-    - ``seen_applied`` is the highest applied index that the receiver has reported to the sender.
-      Only reports from the receiver's current data directory count.
+    - ``is_member`` is False to tell the receiver that it is not a member, as of the applied index
+      in ``body``.  Only a sender that is a member itself sets it to False.
+    - ``has_watches`` tells the leader that the sender serves watches, and so needs new entries
+      without delay.
+    - ``seen_applied`` is the highest applied index that the receiver has reported to the sender
+      from its current data directory.  It lets the receiver detect that it has lost data.
     """
 
     stamp: int
@@ -180,9 +182,9 @@ class LeaseTimeReply(_Addressed, frozen=True, kw_only=True):
 class RenewalRequest(_Addressed, frozen=True, kw_only=True):
     """Asks the leader to renew leases.  Requires cluster version 4.
 
-    ``round`` identifies the request.  ``tokens`` is the revision of the access tokens that the
-    sender used to authorize the renewals.  If ``can_wait`` is set, the leader waits for its next
-    tick, and then confirms these renewals together with those from other nodes.
+    ``round`` identifies the request.  ``tokens`` is the revision of the access tokens with which
+    the sender authorized the renewals; the leader refuses the request if its own revision differs.
+    If ``can_wait`` is set, the leader may batch the request with others until its next tick.
     """
 
     round: bytes

@@ -35,8 +35,9 @@ class Secret:
 
     _key: bytes = field(repr=False)
     _earlier: Secret | None = None
-    """The secret as earlier releases read it, or None if they read the same bytes.  Those releases
-    use the raw file or variable, without decoding it or removing quotes."""
+    """The same secret in the form that earlier releases use, or None if the two forms are equal.
+    Those releases take the raw bytes of the file or variable, without decoding or removing quotes.
+    """
     _refused_at: set[str] = field(factory=set, init=False, eq=False)
     """The addresses that refused this secret.  The next connection to such an address tries
     ``_earlier`` instead."""
@@ -92,7 +93,7 @@ class Secret:
         return hmac.digest(self._key, b"uring/1 " + side.encode() + b"\0" + hellos, "sha256")
 
     def proven_by(self, proof: bytes, side: Side, dialled: bytes, accepted: bytes) -> Secret | None:
-        """Return the secret that ``proof`` was made with: this secret, ``_earlier``, or None."""
+        """Return the form of the secret (``self`` or ``_earlier``) that made ``proof``, or None."""
         if hmac.compare_digest(proof, self.prove(side, dialled, accepted)):
             return self
         return self._earlier and self._earlier.proven_by(proof, side, dialled, accepted)

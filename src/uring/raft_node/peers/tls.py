@@ -65,8 +65,8 @@ class Files:
         # session could outlive its certificate.
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION)
-        # Set a session ID context anyway.  Without it, OpenSSL fails the handshake of a client that
-        # tries to resume a session.
+        # OpenSSL needs a session ID context even with resumption disabled.  Without one, a client
+        # that tries to resume a session fails the handshake.
         context.set_session_id(b"uring")
         own, *chain = self.certificates()
         _read(self.certificate, lambda pem: context.use_certificate(own))

@@ -171,8 +171,7 @@ class Changer:
     def _apply(self, changes: Iterable[ConfChangeSingle]) -> None:
         for change in changes:
             if change.node_id == 0:
-                # The application cancels a step of a committed change by setting the step's node id
-                # to 0, so skip such steps.
+                # A node id of 0 marks a step that the Raft core's caller has cancelled.
                 continue
             if change.kind is ConfChangeKind.ADD_NODE:
                 self._make_voter(change.node_id)

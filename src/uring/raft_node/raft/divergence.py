@@ -40,8 +40,9 @@ def check_position(log: RaftLog, index: int, term: int) -> None:
     """Raise :exc:`LogDiverged` if the leader's entry contradicts this node's committed entries.
 
     The leader has an entry with ``term`` at ``index``.  If this node has committed that index, its
-    own entry must have the same term.  If the index is compacted or not yet committed, there is no
-    entry to compare with.  The only check is then that terms do not decrease along the log.
+    own entry must have the same term.  If this node has compacted the index, ``term`` must not
+    exceed the last compacted entry's term.  If it has not committed the index yet, ``term`` must be
+    at least the last committed entry's term.
     """
     try:
         ours = log.term(min(index, log.committed))
@@ -90,9 +91,9 @@ def is_disputed(log: RaftLog, message: AppendResponse) -> bool:
 def dispute(state: State, peer: Progress, index: int) -> None:
     """Tell a follower that the entry it committed at ``index`` is not in the leader's log.
 
-    The follower raises :exc:`LogDiverged` when it receives the message.  A follower that runs an
-    earlier release keeps running instead, and would send the same response to every further Append.
-    Replication to the follower is paused to avoid that loop.
+    The follower raises :exc:`LogDiverged` when it receives the message.  Replication to it is also
+    paused, because a follower of an earlier release ignores the message, and every further Append
+    would trigger the same dispute again.
     """
     peer.paused = True
     state.send(Heartbeat(to=peer.id, from_=state.id, term=state.term, disputed=index))

@@ -76,9 +76,10 @@ def _request_votes(state: State, pre: bool, transfer: bool = False) -> None:
     log = state.log
     term = state.term + pre
     # In a real election (not a PreVote), advertise only the durable part of the log.  The vote
-    # requests are sent before the new term is on disk.  After a crash, this node could therefore
-    # campaign in the same term again, and count late votes from the first campaign.  Those votes
-    # are valid only if the log that survived the crash is as up to date as the requests claimed.
+    # requests are sent before the new term is on disk, so after a crash this node could campaign in
+    # the same term again and count late votes from the first campaign.  If that campaign had
+    # advertised entries that the crash lost, those votes could elect a leader whose log is out of
+    # date.
     last_index, last_term = (log.last_index, log.last_term) if pre else log.last_durable
     for voter in sorted(state.config.voters):
         if voter == state.id:
@@ -117,8 +118,8 @@ def is_in_lease(state: State, message: Vote) -> bool:
 def on_vote_request(state: State, message: Vote) -> None:
     """Vote for the term's first candidate whose log is at least as up to date as this node's.
 
-    A learner also votes when asked.  Candidates ask only voters, so the learner must have been
-    promoted by a membership change that it has not applied yet.
+    This node votes even if it believes that it is a learner.  Candidates ask only voters, so the
+    request means that this node has been promoted by a change that it has not applied yet.
     """
     can_vote = (
         state.vote == message.from_
@@ -128,8 +129,8 @@ def on_vote_request(state: State, message: Vote) -> None:
     if not can_vote or not state.log.is_up_to_date(message.last_index, message.last_term):
         reject_vote(state, message)
         return
-    # Respond with the request's term rather than this node's.  In a PreVote this node's term can be
-    # lower than the candidate's, and the candidate would ignore the response.
+    # Respond with the request's term.  In a PreVote, this node's own term can be lower than the
+    # candidate's, and the candidate would ignore a response with that term as stale.
     state.send_after_append(
         VoteResponse(to=message.from_, from_=state.id, term=message.term, pre=message.pre)
     )
@@ -165,8 +166,8 @@ def on_vote_response(state: State, message: VoteResponse) -> None:
     state.votes.setdefault(message.from_, not message.reject)
     result = state.config.vote_result(state.votes)
     if result is VoteResult.LOST:
-        # Stay in the current term.  After a PreVote, message.term can be a term that this node
-        # never entered.
+        # Use state.term, not message.term.  A response to a PreVote can carry the proposed next
+        # term, which this node never entered.
         become_follower(state, state.term, NOBODY)
     elif result is VoteResult.WON:
         if message.pre:
@@ -183,10 +184,11 @@ def on_vote_response(state: State, message: VoteResponse) -> None:
 def _commit_by_rejection(state: State, message: VoteResponse) -> bool:
     """Adopt the commit index in a vote rejection; return whether this aborts the campaign.
 
-    This prevents a deadlock.  Suppose that this node's log has a membership change that removes the
-    rejecting node, but this node does not know that the change is committed.  The removed node
-    cannot become leader, and if its log is longer, it never votes for this node either.  Once this
-    node commits and applies the change, it no longer needs that vote.
+    This prevents a deadlock.  Suppose that a committed membership change has removed the rejecting
+    node, but this node does not know that the change is committed.  It then still needs that node's
+    vote, and never gets it if that node's log is longer.  The removed node cannot become leader
+    either.  Adopting the commit index lets this node apply the change, after which it does not need
+    that vote.
     """
     if message.commit <= state.log.committed:
         return False

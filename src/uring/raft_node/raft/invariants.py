@@ -19,7 +19,7 @@ class InvariantViolation(Exception):
     """
 
     stops_node = True
-    """A flag for exception handlers: the node must stop even if they catch this exception."""
+    """Tells code that catches this exception that it must still stop the node."""
 
     def __init__(self, section: str, text: str) -> None:
         super().__init__(f"{text} (Raft paper, {section})")
@@ -52,7 +52,7 @@ def check_hard_state(before: HardState, after: HardState) -> None:
 def check_contiguous(first: int, entries: Sequence[Entry]) -> None:
     """Check that ``entries`` start at ``first``, have no gaps, and do not decrease in term.
 
-    Only the first and the last entry are inspected.
+    The check is approximate: it compares only the first and the last entry.
     """
     last = entries[-1]
     if entries[0].index != first or last.index != first + len(entries) - 1:

@@ -275,9 +275,9 @@ class RaftLog:
             violated("5.3", f"entry {index} is to be applied past commit index {self.committed}")
         self.applying = index
         self._applying_size += size
-        # Once the size limit is reached, hand out no more entries until some have been applied.
-        # The limit also counts as reached if this batch left out committed entries, because that
-        # means that the next entry did not fit.
+        # Pause handing out entries once the size limit is reached, until some have been applied.
+        # Also pause if this batch ends before the last entry that could be applied, because the
+        # next entry then did not fit within the limit.
         self._applying_paused = (
             self._applying_size >= self._max_applying_size or index < self._max_appliable()
         )

@@ -73,9 +73,8 @@ def apply_conf_change(state: State, change: ConfChange) -> ConfState:
     if state.role is not Role.LEADER:
         return conf_state
     if own is None or own.is_learner:
-        # This leader has been removed or demoted.  It had to keep leading until the change was
-        # committed (paper, section 6).  The change is committed by the time it is applied here, so
-        # the leader can step down.
+        # This leader has been removed or demoted.  It may step down now, because the change is
+        # committed (paper, section 6).
         if state.settings.step_down_on_removal:
             become_follower(state, state.term, NOBODY)
         return conf_state

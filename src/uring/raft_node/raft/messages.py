@@ -38,8 +38,8 @@ class AppendResponse(_Envelope, frozen=True, kw_only=True):
     """A follower's response to an Append.
 
     On success, ``index`` is the last index at which the follower's log matches the leader's.  If
-    the follower acknowledges entries that the Append did not contain, it adds their ``checksum``
-    for the leader to verify.
+    the Append started before the follower's commit index, the follower acknowledges that index
+    instead, and adds a ``checksum`` so that the leader can verify that the logs match there.
 
     On rejection, ``index`` is the Append's ``prev_index``.  ``hint_index`` and ``hint_term`` then
     identify the last entry at which the logs could still match.

@@ -18,9 +18,9 @@ from attrs import Factory, define
 from uring.raft_node.raft.invariants import violated
 
 PROBES_MAX = 2
-"""How many times the leader sends an unanswered probe Append with its entries.  Further retries
-have no entries.  One attempt is not enough, because the first probe is often lost when a connection
-drops."""
+"""The maximum number of unanswered probes (Appends that look for where the logs match) that carry
+entries.  Further probes are empty.  The limit is above 1 because the first probe is often lost when
+a connection drops."""
 
 
 class ProgressState(enum.Enum):
@@ -116,7 +116,7 @@ class Progress:
         self.inflights.clear()
 
     def become_probe(self) -> None:
-        """Enter the probe state, continuing after ``match`` or after a just delivered snapshot."""
+        """Enter the probe state.  Probing starts after ``match``, or after a delivered snapshot."""
         after = self.pending_snapshot if self.state is ProgressState.SNAPSHOT else 0
         self.reset_state(ProgressState.PROBE)
         self.next = max(self.match, after) + 1

@@ -6,9 +6,9 @@ import enum
 from collections.abc import Collection, Mapping
 
 EVERYTHING = 2**64 - 1
-"""The commit index that is reported for an empty set of voters: the largest possible index.  A
-configuration takes the minimum over its incoming and outgoing voters, so an empty outgoing set must
-not lower the result."""
+"""The commit index for an empty set of voters.  It is the largest possible index, because a
+configuration commits the minimum of its incoming and outgoing voters' indexes, and an empty set
+must not lower that minimum."""
 
 
 class VoteResult(enum.Enum):

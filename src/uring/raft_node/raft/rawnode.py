@@ -77,7 +77,7 @@ class RawNode:
 
     @property
     def conf_change_pending(self) -> bool:
-        """Whether this leader refuses membership changes, as an earlier one may be unapplied."""
+        """Whether a membership change may still be unapplied, so the leader refuses new ones."""
         return self._state.pending_conf_index > self._state.log.applied
 
     @property
@@ -89,10 +89,9 @@ class RawNode:
     def may_campaign(self) -> bool:
         """Whether this node may start elections when it is a voter.
 
-        Set this to False while a node replays the log after its disk was replaced.  Old
-        configurations in the log list the node's id as a voter, but they refer to the node before
-        the replacement.  The node would otherwise act as a voter of such a configuration, and could
-        win an election in it.
+        Set this to False while a node catches up after its disk was replaced.  The old
+        configurations that it replays still list its id as a voter, from before it lost the disk.
+        Otherwise, the node could campaign under such an outdated configuration, and win.
         """
         return self._state.may_campaign
 
@@ -255,10 +254,9 @@ class RawNode:
             return None
         has_unstable = log.has_unstable
         if has_unstable or snapshot is not None:
-            # Make the response cover the last unstable entry, even if an earlier write contained
-            # that entry.  The earlier write's response is ignored if the term has changed since, so
-            # the entry might never be marked as durable otherwise.  This is safe because writes
-            # finish in order.
+            # Have this write acknowledge all unstable entries, including those of earlier writes.
+            # That is safe because writes finish in order.  It is needed because an earlier write's
+            # own response is ignored if the term has changed in the meantime.
             responses.append(
                 StorageAppendResponse(
                     to=state.id,

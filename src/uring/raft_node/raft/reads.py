@@ -17,9 +17,9 @@ from uring.raft_node.raft.types import NOBODY
 
 def on_read_as_leader(state: State, request: ReadIndex) -> None:
     """Respond with the commit index, once a quorum confirms that this node is still the leader."""
-    # Defer the read until the leader has committed an entry in its own term.  This applies even to
-    # a single-node cluster.  After a restart, the node's commit index can be lower than it was
-    # before, so a read at that index could be stale.
+    # Defer the read until the leader has committed an entry in its own term.  Until then, its
+    # commit index may be too low, so the read could be stale.  That is true even in a single-node
+    # cluster, because a restart can lose the latest commit index.
     if not state.committed_in_term():
         state.early_reads.append(request)
         return

@@ -88,10 +88,10 @@ def maybe_send_append(state: State, peer: Progress, send_if_empty: bool = True) 
     entries: Sequence[Entry] = ()
     try:
         prev_term = log.term(prev_index)
-        # If flow control leaves no room, send the Append without entries.  Otherwise a follower
-        # that resumes after being suspended would be flooded: it responds to hundreds of heartbeats
-        # in a burst, and each response can trigger an Append.  An empty Append still detects lost
-        # entries, because a follower that lacks them rejects it.
+        # Include entries only if flow control allows it, and otherwise send an empty Append.  A
+        # follower that was suspended responds to hundreds of heartbeats in a burst, and sending
+        # entries for each response would flood it.  The empty Append is still useful: the follower
+        # rejects it if earlier entries were lost.
         if prev_index < log.last_index and peer.has_room:
             entries = log.slice(peer.next, log.last_index + 1, state.settings.max_append_bytes)
     except (Compacted, Unavailable):
@@ -198,16 +198,15 @@ def on_heartbeat_response(state: State, message: HeartbeatResponse) -> None:
     if peer is None:
         return
     if message.committed > peer.offered:
-        # The follower has committed an index that it cannot have received from this leader's log,
-        # so the logs have diverged.  This check needs only the index, so it works even if the
-        # leader has compacted its log.  It also runs before a snapshot would overwrite the
-        # follower's data.
+        # This leader never offered the index that the follower has committed, so the logs have
+        # diverged.  Detect that here, before a snapshot could overwrite the follower's data.
+        # Comparing indexes works even if the leader has compacted the entries.
         divergence.dispute(state, peer, message.committed)
         return
     peer.recent_active = True
     peer.paused = False
-    # Send an Append even if the window of in-flight Appends is full (it then has no entries).  If
-    # all Appends in flight were lost, replication would otherwise stall forever.
+    # Send an Append even if too many are already in flight; it then carries no entries.  Otherwise,
+    # replication would stall forever if all Appends in flight were lost.
     if peer.match < state.log.last_index or peer.state is ProgressState.PROBE:
         maybe_send_append(state, peer)
     if message.context:

@@ -109,8 +109,8 @@ def _applied_to(state: State, index: int, size: int) -> None:
         and state.config.auto_leave
         and applied >= state.pending_conf_index
     ):
-        # The leader drops proposals during a leadership transfer.  That is harmless here, because
-        # this leader or its successor retries the next time it applies entries.
+        # This proposal is dropped during a leadership transfer.  That is harmless, because this
+        # leader or its successor proposes it again the next time it applies entries.
         with suppress(ProposalDropped):
             membership.propose_conf_change(state, ConfChange(), EntryKind.CONF_CHANGE_V2)
 
@@ -190,9 +190,9 @@ def _on_lower_term(state: State, message: AnyMessage) -> None:
     if isinstance(message, StorageAppendResponse):
         _on_storage_append(state, message)
     elif isinstance(message, Append | Heartbeat) and (settings.check_quorum or settings.pre_vote):
-        # Tell the old leader about the newer term, so that it steps down.  This node's vote
-        # requests would not achieve that.  With check_quorum, nodes ignore vote requests while they
-        # have an active leader, and a PreVote never changes the receiver's term.
+        # The sender is an outdated leader.  Respond with the newer term, so that it steps down.  It
+        # would not learn the term from this node's vote requests: with check_quorum a leader
+        # ignores them, and a PreVote never changes the receiver's term.
         state.send_after_append(
             AppendResponse(to=message.from_, from_=state.id, term=state.term, index=0)
         )

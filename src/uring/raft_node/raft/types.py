@@ -22,8 +22,7 @@ class Role(enum.Enum):
     LEADER = "Leader"
     PRE_CANDIDATE = "PreCandidate"
 
-    # Replace Enum's slow __hash__, because the role is used as a dict key to dispatch every
-    # message.
+    # Enum's own __hash__ is slow, and dispatching each message looks up the role in a dict.
     __hash__ = object.__hash__
 
 

@@ -29,24 +29,24 @@ from uring.raft_node.store.value_log import Files, ValueLog, resolve
 from uring.utils.batching import batched
 
 SEEK_KEYS = 4
-""":meth:`Database.read_all` uses a LevelDB iterator to read at least this many keys."""
+"""The minimum number of keys for which :meth:`Database.read_all` uses a LevelDB iterator."""
 SEEK_SECONDS = 0.1
-"""If that iterator takes longer than this, ``read_all`` falls back to one ``get`` per key."""
+"""The iterator's timeout, after which ``read_all`` falls back to one ``get`` per key."""
 PART_KEYS = 2048
-"""The maximum number of keys read with one iterator.  On a busy machine, reading many more could
-take longer than SEEK_SECONDS."""
+"""The maximum number of keys that ``read_all`` reads with one iterator.  With many more keys, even
+a healthy iterator could time out (SEEK_SECONDS) on a busy machine."""
 KEY_SECONDS = 75e-6
-"""The CPU time in seconds that an iterator may spend per key.  If an iterator takes longer, keys
-are read one by one for a while: 20 times as long as the excess time."""
+"""The iterator's CPU time budget in seconds per key.  If an iterator exceeds its budget by t
+seconds, ``read_all`` uses ``get`` instead of iterators for the next 20 * t seconds."""
 READ_BYTES = 8 * MIB
 """A multi-key read stops early once its values add up to this many bytes."""
 UNLIMITED = b"\xff" * 8192
-"""A sentinel that sorts after every key of the state.  Real keys have little over 4096 bytes."""
+"""A sentinel that sorts after every key of the state, as no key is much longer than 4096 bytes."""
 _CHUNK, _CHUNK_BYTES = 256, 4 * MIB
 """The maximum number of items and of bytes in one chunk of an iteration.  The database's lock is
 released between chunks."""
 _LONG_CHUNKS = 8
-"""In a long iteration, chunks grow up to this many times :data:`_CHUNK` items, to save seeks."""
+"""The factor by which chunks may outgrow :data:`_CHUNK` in a long iteration, to save seeks."""
 _FIRST_CHUNK, _FIRST_CHUNK_BYTES = 4, 4096
 """The limits for an iteration's first chunk.  They are small because many callers stop after the
 first few items."""
@@ -128,10 +128,10 @@ class Database:
             if covered is not None:
                 batch.put(COVERED, covered)
             with self.gate:
-                # Readers record the gaps (ranges of deleted keys) that they find in ``self.gaps``.
-                # A gap found during this write may be valid only before the write, or only after
-                # it.  Give readers a throwaway copy for now, so that such a gap affects neither
-                # existing views nor reads after the write.
+                # Readers add the gaps (ranges of deleted keys) that they find to ``self.gaps``.  A
+                # gap found during this write is unreliable, because the reader may have seen the
+                # data from before or after the write.  So give readers a throwaway copy until the
+                # write is done.  The original stays unchanged for the existing views.
                 gaps = self.gaps.copy()
                 self.gaps = self.gaps.copy()
             if deleted:
@@ -151,9 +151,9 @@ class Database:
         The result is cut short once the values add up to :data:`READ_BYTES`.
 
         Set ``for_update`` if the keys are about to be written.  They are then read with an
-        iterator, because many ``get`` calls on keys that keep changing trigger LevelDB compactions
-        over and over.  An iterator can take seconds to skip deleted keys, so it runs in a helper
-        thread with a timeout.
+        iterator, because calling ``get`` on frequently changed keys makes LevelDB compact over and
+        over.  The iterator runs in a helper thread with a timeout, because it can take seconds to
+        skip deleted keys.
         """
         parts = batched(keys, PART_KEYS)
         return _limited(chain.from_iterable(self._read_part(each, for_update) for each in parts))
@@ -219,8 +219,8 @@ def iterate_state(
     """Yield the replicated state's records with ``start <= key < stop``.
 
     If ``with_values`` is false, all values are empty.  ``cached`` returns a key's value if it is
-    already in memory.  Reusing that value is faster, because allocating memory for a copy would
-    take longer than the rest of the iteration.
+    already in memory.  That avoids copying the value out of LevelDB, which would take longer than
+    the rest of the iteration.
 
     The database's lock is released after every few hundred items, or sooner if they are large.
     Raises :exc:`StoreFailed` on a disk error.
@@ -238,10 +238,9 @@ def _chunks(
     with ExitStack() as opened:
         while start < stop:
             with reading() as source:
-                # Reuse the cursor across chunks, because a new cursor needs a seek.  A seek reads
-                # one block per LevelDB level, and blocks with large values are slow to read.  A new
-                # cursor is needed only after the database was written to or replaced, which shows
-                # as a new ``gaps`` object.
+                # Reuse the cursor across chunks, because a new cursor must seek, which is slow if
+                # the values are large.  Open a new cursor only if the database was written to or
+                # replaced.  Both events create a new ``gaps`` object.
                 if source.gaps is not gaps:
                     opened.close()
                     cursor = opened.enter_context(open_cursor(source.db))
@@ -281,8 +280,8 @@ def _with_values(
         value = cached(key)
         if value is None:
             value = cursor.value()
-            # Only append-only keys can point into the value log, so skip the call for clients'
-            # keys.
+            # The value may be a pointer into the value log, but only for an append-only key.
+            # Clients' keys sort after APPENDED_END, so they can skip the call.
             if name < APPENDED_END:
                 value = resolve(files, name, value)
         items.append((key, value))

@@ -176,7 +176,7 @@ def _create(directory: Path, node_id: int, journal_bytes: int) -> None:
     """Create the journal and the database under temporary names, then rename them into place.
 
     The journal is renamed first, so a crash during creation never leaves a database without a
-    journal.  If the journal is missing next to a database, the directory is therefore damaged.
+    journal.  A database without a journal therefore means that the directory is damaged.
     """
     if (directory / DATABASE).exists():
         raise StoreDamaged(f"{JOURNAL} is missing")

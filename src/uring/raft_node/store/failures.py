@@ -16,7 +16,7 @@ class StoreFailed(Exception):
     """
 
     stops_node = True
-    """A flag for exception handlers: the node must stop even if they catch this exception.  See
+    """Tells code that catches this exception that it must still stop the node.  See
     :class:`uring.errors.NodeFailure`."""
 
 

@@ -32,8 +32,8 @@ def is_exposed(directory: Path) -> bool:
     is_open = bool(found.st_mode & (stat.S_IXGRP | stat.S_IXOTH))
     with suppress(OSError):
         journal = (directory / "journal").stat()
-        # If another user owns the directory, the node cannot change the directory's permissions.
-        # Check the journal's permissions too in that case.
+        # The node cannot restrict a directory that another user owns.  Such a directory counts as
+        # exposed only if the journal in it is readable by others too.
         if journal.st_uid != found.st_uid:
             return is_open and bool(journal.st_mode & (stat.S_IRGRP | stat.S_IROTH))
     return is_open

@@ -3,8 +3,8 @@
 The journal is a fixed-size file that is used as a circular buffer of pages.  The first page
 identifies the file.  Each record holds the Raft hard state and any new log entries.  A record
 starts on a new page, and is synced before the next record is written.  A power cut can therefore
-tear only the last record, which was never acknowledged.  A torn record is still reported, because
-it looks the same as an acknowledged record that the disk corrupted later.
+tear only the last record, which was never acknowledged.  Recovery reports a torn record anyway,
+because it cannot be told apart from an acknowledged record that the disk corrupted later.
 
 The checkpoint in the database stores the position of the first record that has not been flushed to
 the database.  Older records may be overwritten.  Until that happens, their entries can still be
@@ -84,10 +84,10 @@ class JournalFile:
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_RDWR)
         self.size = os.fstat(self._descriptor).st_size
-        # Sync and then drop the cached pages, so that recovery reads only what is really on disk.
-        # The page cache can hold a record that never reached the disk.  The previous process may
-        # have been killed before its sync, or the sync may have failed, which the kernel does not
-        # retry.
+        # Recovery must read only what is really on disk, so sync the file and drop its cached
+        # pages.  The page cache can hold a record that never reached the disk, if the previous
+        # process was killed before its sync or the sync failed. (The kernel does not retry a failed
+        # sync.)
         os.fdatasync(self._descriptor)
         os.posix_fadvise(self._descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
         # Disable readahead.  It fills the cache with large pages, which slow down small writes.
@@ -140,8 +140,8 @@ class Journal:
 
     file: JournalFile
     _secret: int
-    """The secret seed of every record's checksum.  Clients do not know the seed, so recovery cannot
-    mistake a value that a client stored for a valid record."""
+    """The secret seed of every record's checksum.  Without it, a client could store a value that
+    looks like a valid record, and recovery could mistake that value for one."""
     _start: Position = field(factory=Position)
     """The position of the first record that is not yet flushed to the database.  Records from here
     on must not be overwritten."""

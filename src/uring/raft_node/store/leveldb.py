@@ -14,15 +14,14 @@ from uring.raft_node.store.manifest import find_torn_record
 
 MIB = 1 << 20
 WRITE_BUFFER = 128 * MIB
-"""The maximum size in bytes of LevelDB's memtable.  The node normally flushes the memtable long
-before it is full.  Otherwise writers could block, because a full memtable has to wait until the
-previous one is flushed."""
+"""The maximum size in bytes of LevelDB's memtable.  A full memtable blocks writers while the
+previous memtable is still being flushed, so the node normally flushes long before this limit."""
 MERGED_BYTES = 16 * MIB
 """The total size in bytes of the values that one step of a manual compaction covers.  LevelDB needs
 about that much free disk space for the step."""
 SEEKS_AFTER_MISS = 16
-""":func:`seek_all` tries ``cursor.next()`` before a seek.  If that misses the wanted key, the keys
-are probably far apart, so it seeks directly for this many keys."""
+"""The number of keys for which :func:`seek_all` seeks directly, after its shortcut of trying
+``cursor.next()`` first has missed.  A miss suggests that the wanted keys are far apart."""
 END = b"\xff"
 """A sentinel that sorts after every key in the database."""
 

@@ -43,8 +43,10 @@ WINDOW_BYTES = 6 << 20
 """The memory limit for the cache of the newest log entries, including their encoded form."""
 STORED_BYTES = 1 << 20
 """How many bytes of the newest log entries a flush copies from the journal into the database.
-After a restart, the node needs these entries for followers that are slightly behind.  Until a
-restart, it can also read older entries from the journal."""
+
+Only these copies survive a restart, after which the node needs them for followers that are slightly
+behind.  A running node can also read older entries from the journal.
+"""
 
 _log = Logger(namespace="uring.store")
 
@@ -286,10 +288,10 @@ class LogStore:
     def flush(self, boundary: int, stored: int) -> LogFlush:
         """Prepare the part of a database flush that concerns the Raft log.
 
-        Entries up to the index ``boundary`` are no longer needed.  Entries after the index
-        ``stored`` are copied into the database.  Entries up to ``stored`` will not survive a
-        restart, so they must already be applied to the state.  Raises :exc:`StoreFailed` on a disk
-        error.
+        ``boundary`` is the last index that may be compacted.  ``stored`` is the index after which
+        entries are copied from the journal into the database.  Entries up to ``stored`` will not
+        survive a restart, so they must already be applied to the state.  Raises :exc:`StoreFailed`
+        on a disk error.
         """
         last = self.last_index()
         is_new = stored > self._stored_boundary[0]
@@ -297,8 +299,8 @@ class LogStore:
         extents = self.journal.extents(max(self._stored, place[0]) + 1, last + 1)
         self._stored = last
         checkpoint = Checkpoint(self.journal.position, self.hard_state, place, last)
-        # Delete only the entries that the previous flush compacted.  Readers can still ask for
-        # newer entries until this flush has finished, so deleting those is left to the next flush.
+        # Deletion lags one flush behind compaction, because readers can still ask for the entries
+        # that this flush compacts until it has finished.
         compacted = self._stored_boundary[0]
         return LogFlush(self, boundary, checkpoint, [replace(each) for each in extents], compacted)
 
@@ -336,7 +338,7 @@ class LogStore:
         self.journal.restart()
 
     def trailing(self, bytes_max: int) -> int:
-        """Return the index after which the journal holds about ``bytes_max`` bytes of entries.
+        """Return the index just before the journal's newest ``bytes_max`` bytes of entries.
 
         The result is rounded to a record boundary.  It is 0 if the whole journal holds fewer bytes.
         """
@@ -354,14 +356,15 @@ class LogStore:
         return sum(extent.size for extent in extents) + self.database.size(ENTRY, ENTRY_END)
 
     def forget_recent(self) -> None:
-        """Evict all cached entries except the newest entry, which the next append needs."""
+        """Evict all cached entries except the newest, whose term the next append looks up."""
         self._window.trim(self._window.end - 2)
         self.journal.release_memory()
 
     def use_state(self, snapshot: Callable[[], Snapshot]) -> None:
-        """Set the function that returns the newest snapshot.
+        """Set the function that returns the newest snapshot of the state.
 
-        The commit index is raised to that snapshot's index if it is lower.
+        A snapshot covers only committed entries, so the commit index is raised to at least the
+        snapshot's index.
         """
         self._snapshot = snapshot
         index = snapshot().meta.index

@@ -115,8 +115,9 @@ def _lacks_sector(data: bytes, begin: int, end: int) -> bool:
 def _is_torn(data: bytes, at: int) -> bool:
     """Return whether the invalid fragment at ``at`` is a torn write, rather than corruption.
 
-    The checksum is tried with every possible length, because the length field itself may be
-    corrupt.  A length that points past the end of the file therefore does not prove a torn write.
+    A fragment that extends past the end of the file looks torn, but its length field could be
+    corrupt instead.  To detect that, the checksum is tried with every possible length.  If one
+    matches, the fragment was written completely, and so is corrupt.
     """
     end = min(at - at % BLOCK + BLOCK, len(data))
     if at + HEADER.size > end:

@@ -19,8 +19,8 @@ FILES_MAX = 64
 """The maximum number of files held open.  Newer files are preferred, because LevelDB deletes them
 soonest."""
 LARGE_BYTES = 4 << 20
-"""Files of at least this many bytes are held open in preference to smaller files.  LevelDB's
-flushes write such large files, whereas its compactions write smaller ones."""
+"""The size in bytes from which a file has priority for being held open.  The files that LevelDB's
+flushes write are this large, whereas those from its compactions are smaller."""
 
 
 @define(eq=False)

@@ -16,8 +16,8 @@ Stored = Callable[[bytes, bytes], Iterator[Item]]
 """A function that yields the stored items with ``start <= key < stop``, ignoring the overlay."""
 
 HIDDEN_KEYS = 16
-"""The minimum number of consecutive overridden keys for which an iteration seeks past them all.
-For fewer keys, skipping them one by one is faster."""
+"""The minimum length of a run of overridden keys that iterations skip with a seek.  Stepping
+through a shorter run is faster than seeking."""
 
 
 @define(eq=False)
@@ -58,9 +58,9 @@ class _SortedChanges:
     _present: SortedList = field(factory=SortedList)
     """The changed keys that have a value, i.e. were not deleted."""
     _hidden: SortedDict = field(factory=SortedDict)
-    """The *hidden* key ranges, as a mapping from start to stop.  Every stored key in such a range
-    is overridden by a change, so iterations skip the range.  The ranges never touch.  They stay
-    valid because changes are never removed from an overlay."""
+    """The key ranges in which every stored key is overridden by a change, as a mapping from start
+    to stop.  Iterations skip the stored items in these ranges.  Adjacent ranges are merged.  A
+    range never becomes invalid, because changes are never removed from an overlay."""
 
     def copy(self) -> _SortedChanges:
         return _SortedChanges(dict(self._changes), self._present.copy(), self._hidden.copy())

@@ -29,19 +29,21 @@ class Generation:
 
     writes: dict[bytes, bytes | None] = field(factory=dict)
     appended: dict[bytes, Value] = field(factory=dict)
-    """New append-only records.  They are visible to iterators, but not to lookups by key."""
+    """New records with append-only keys.  Iterators see them, but lookups by key do not."""
     covered: Covered | None = None
     """The last log entry whose changes are in this generation.  None until the generation is
     sealed, i.e. closed to further commits."""
     is_empty: bool = True
-    """True until the first commit is added, even a commit that only advances the applied index."""
+    """Whether no commit has been added yet.  A commit that changes no keys counts too, because it
+    advances the applied index."""
     size: int = 0
     """The total size in bytes of the records added, including records that were later
     overwritten."""
     has_deletions: bool = False
     has_job: bool = False
-    """Whether a disk job has been created to write this generation.  A generation that was sealed
-    for a ``StateView`` has no job.  The view writes the generation itself if it is ever read."""
+    """Whether a disk job has been created to write this generation.  A generation can also be
+    sealed without a job, when a ``StateView`` is created.  The view then writes it on its first
+    read."""
     written: bool = False
     """Whether the generation has been written to LevelDB.  Any thread may set this."""
     on_written: list[Callable[[], None]] = field(factory=list)
@@ -89,7 +91,8 @@ class Pending:
     def has_deletions(self) -> bool:
         """Return whether any pending change is a deletion.
 
-        Deletions make the LevelDB write slower, because it has to read the neighbouring keys.
+        Deletions are slower to write, because the writer reads the neighbouring keys to track
+        ranges of deleted keys (see ``tombstones.py``).
         """
         return any(each.has_deletions for each in (*self.writing, self.current))
 
@@ -122,9 +125,8 @@ class Pending:
             written = self.writing.popleft().size
             self.size -= written
             self._outdated += written
-        # Discard the overlay once most of its changes are in LevelDB.  Discarding it sooner would
-        # mean rebuilding it too often.  At this point, a rebuild costs less than the writes that
-        # made the overlay outdated.
+        # Free the overlay once most of its changes are in LevelDB.  The next iteration then has to
+        # rebuild it, so freeing it after every write would be too expensive.
         if self._overlay is not None and self._outdated > self.size:
             self._overlay = None
 

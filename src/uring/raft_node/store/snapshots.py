@@ -80,8 +80,7 @@ class _Tally:
     def add(self, records: bytes, count: int) -> None:
         """Count and hash ``records``, which is the concatenation of ``count`` records.
 
-        They are hashed together because hashing them one by one would release the GIL for each
-        record.
+        Records are hashed in bulk, because each call to the hash can release the GIL.
         """
         self.count += count
         self.length += len(records)
@@ -117,11 +116,11 @@ class SnapshotReader(StateView):
         self._replaced = {DATA + key: value for key, value in sorted(replaced.items())}
 
     def read(self, from_key: bytes, max_bytes: int) -> tuple[bytes, bytes | None]:
-        """Return the chunk that starts at ``from_key``, and the next chunk's position.
+        """Return the chunk that starts at ``from_key``, and the key at which the next one starts.
 
-        The position is None after the last chunk.  ``from_key`` is b"" for the first chunk, and
-        otherwise a position returned earlier.  It may come from another reader of the same
-        snapshot, even on a previous leader.  A chunk can be read more than once.  It has at most
+        The next key is None after the last chunk.  ``from_key`` is b"" for the first chunk, and
+        otherwise a key that was returned earlier, possibly by another reader of the same snapshot
+        (even on a previous leader).  A chunk can be read more than once.  It has at most
         ``max_bytes``, except that its first record is always included.
 
         Raises :exc:`ValueError` for a key outside the snapshot, or :exc:`StoreFailed` on a disk
@@ -139,7 +138,7 @@ class SnapshotReader(StateView):
     def _advance(self, position: bytes, max_bytes: int) -> None:
         """Hash any unread records before ``position``.
 
-        A resumed transfer does not read these records, but the snapshot's digest must cover all
+        A resumed transfer starts in the middle of the snapshot, but the digest must still cover all
         records.
         """
         following: bytes | None = self._frontier
@@ -311,8 +310,8 @@ def complete(
 ) -> None:
     """Write the metadata records that mark a new database as complete, and flush the database.
 
-    These records are written last, and a crash never keeps a batch while losing an earlier one.  If
-    the records exist after a crash, all other data therefore exists too.
+    LevelDB makes batches durable in order, and these records are the last batch.  If they exist
+    after a crash, all other data therefore exists too.
     """
     with db.write_batch(transaction=True) as batch:
         batch.put(FORMAT, encode(FORMAT, FORMAT_VERSION))

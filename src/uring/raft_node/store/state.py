@@ -48,21 +48,18 @@ from uring.raft_node.store.transaction import StateTransaction
 from uring.raft_node.store.view import StateView
 
 DELETED_AT_ONCE = 1000
-"""The maximum number of keys deleted in one batch.  It is limited because a batch blocks other
-writes."""
+"""The maximum number of keys deleted in one batch.  A large batch would block other writes for too
+long."""
 LARGE = 8
-"""Commits wait once the changes that no thread is writing yet reach this size.
-
-The unit is ``StateStore.gather_bytes``.
-"""
+"""The limit on pending changes that no thread is writing yet, as a multiple of
+``StateStore.gather_bytes``.  At the limit, further commits must wait."""
 PENDING_MAX = 24
-"""Commits also wait once all pending changes reach this size, in the same unit as LARGE.
-
-The limit leaves room for the largest possible log entry plus some small entries.
-"""
+"""The limit on all pending changes, including those being written, as a multiple of
+``StateStore.gather_bytes``.  It leaves room for the largest possible log entry plus some small
+entries.  At the limit, further commits must wait."""
 ROOM = 3
-"""Work that can be postponed should wait while the pending changes take up this many times
-``StateStore.gather_bytes``, or more."""
+"""The size of the pending changes at which work that is not urgent should wait, as a multiple of
+``StateStore.gather_bytes``."""
 
 
 @define(eq=False)
@@ -117,8 +114,8 @@ class StateStore:
             # Detect truncated tables at startup.  Looking up a key that does not exist makes
             # LevelDB open the tables of the latest flushes, which fails if one is truncated.
             read(self.db, COVERED + b"\xff")
-        # A freshly opened LevelDB contains only flushed changes, so the applied index is also
-        # durable.
+        # Opening LevelDB discarded all unflushed changes, so the applied index that was just read
+        # is durable.
         self.applied_index = self.synced_index = covered.index
         self.applied_term = covered.term
         self.cluster_version = covered.cluster_version
@@ -234,10 +231,10 @@ class StateStore:
             self.member_addresses = transaction.addresses
         if transaction.cluster_version is not None:
             self.cluster_version = transaction.cluster_version
-        # If the next batch is full while the disk thread is still writing the previous batch, the
-        # disk thread is falling behind.  Help it by writing from this thread too.  Large changes
-        # and deletions would block this thread for too long, so write them here only if the caller
-        # has ignored ``is_behind`` and kept committing.
+        # The disk thread is falling behind if a new batch fills up while it is still writing the
+        # previous one.  In that case, write from this thread too, provided that the write is quick
+        # (small and without deletions).  A slow write would block this thread, so do it only if the
+        # caller has ignored ``is_behind`` and kept committing.
         if pending.current.size >= self.gather_bytes and pending.has_job:
             is_quick = pending.size < LARGE * self.gather_bytes and not pending.has_deletions()
             if is_quick or was_behind:
@@ -247,8 +244,8 @@ class StateStore:
     def is_behind(self) -> bool:
         """Whether so many changes are pending that commits should wait for :meth:`write`.
 
-        Changes that a thread is already writing count only against the higher limit, so that one
-        large commit does not hold up small commits.
+        Changes that a thread is already writing count against PENDING_MAX, but not against the
+        lower limit LARGE.  Otherwise, writing one large commit would hold up all small commits.
         """
         pending = self._pending
         unit = self.gather_bytes
@@ -298,8 +295,8 @@ class StateStore:
         """Return a job that deletes the append-only keys with ``start <= key < end``.
 
         The job writes the pending changes first, because they may include the commit that made the
-        keys obsolete.  LevelDB flushes batches in order, so a crash can then never keep the
-        deletions but lose that commit.
+        keys obsolete.  Otherwise, a crash could keep the deletions but lose that commit.  Writing
+        in this order is enough, because LevelDB makes batches durable in order.
         """
         written = self.write()
 
@@ -390,8 +387,8 @@ class StateStore:
     def view(self) -> StateView:
         """Return a read-only view of the state as it is now.  The caller must close it.
 
-        Creating the view does not block.  The view needs the pending changes to be in LevelDB, but
-        it writes them only on its first read.
+        Creating the view does not block.  Its first read may block, because it has to write any
+        changes that are still pending to LevelDB.
         """
         view = StateView(self.database, self._writer_for_view())
         self._hold(view)
@@ -450,11 +447,12 @@ class StateStore:
 
     def flush_before_close(self) -> None:
         """Flush the state, so that the next start has fewer log entries to reapply."""
-        # If a snapshot installation was interrupted, the log in memory still belongs to the old
-        # state, and must not be flushed into the new database.
+        # The log normally starts after the last installed snapshot.  If it does not, the
+        # installation was interrupted, and the log in memory still belongs to the old state.  That
+        # log must not be flushed into the new database.
         is_complete = self.log.first_index() > self.installed[0]
         if self.health.failure is None and is_complete and not self._is_syncing:
-            # A failure loses nothing, because the next start replays the log.
+            # Ignoring a failed flush is safe, because the next start replays the log.
             with contextlib.suppress(StoreFailed):
                 self.sync().write()
 
@@ -462,5 +460,6 @@ class StateStore:
         """Flush the state and close the database.  No thread may use the store afterwards."""
         self.flush_before_close()
         with self._writer.closed():
-            # Drop the value log's files.  Each file is closed once no view refers to it either.
+            # Drop the references to the value log's files.  Each file is closed when it is garbage
+            # collected, which waits for any view that still uses it.
             self.database.values.files = ()

@@ -9,7 +9,8 @@ from attrs import define, field
 
 CACHE_BYTES = 128 << 20
 RECORDS_MAX = 170_000
-"""The maximum number of cached records.  Resizing a larger dict would block the reactor."""
+"""The maximum number of cached records.  It is limited because Python resizes a dict in one step,
+which for a larger dict would block the reactor for too long."""
 ABSENT_MAX = 2048
 """The maximum number of keys cached as nonexistent.  Without this limit, the deleted keys of
 released locks would fill the cache."""
@@ -42,7 +43,7 @@ class RecordCache:
             absent = [key for key, value in writes.items() if value is None]
             if len(absent) <= ABSENT_MAX:
                 self._absent += absent
-            # Do not cache this many nonexistent keys, because they would be evicted immediately.
+            # There are too many nonexistent keys to cache, so only evict their old values.
             else:
                 self._evict([key for key in absent if key in self.records])
                 writes = {key: value for key, value in writes.items() if value is not None}
@@ -69,8 +70,8 @@ class RecordCache:
         self._size -= size_of((), map(self.records.get, writes))
         count_before = len(self.records)
         self.records.update(writes)
-        # Add the size of all new values, but only of the keys that were not cached before.  A dict
-        # keeps insertion order, so those keys are at the end.
+        # Add the size of every new value.  Add a key's size only if the key is new to the cache.  A
+        # dict keeps insertion order, so the new keys are at the end.
         new_keys = list(islice(reversed(self.records), len(self.records) - count_before))
         self._size += size_of(new_keys, writes.values())
 

@@ -104,9 +104,9 @@ class DatabaseWriter:
         """
         db = self._database.db
         values = self._database.values
-        # Sync most of the value log now, so that the second sync in _prepare_values() is short.
-        # While that second sync runs, new values have to be stored inline in LevelDB, which is more
-        # expensive.
+        # Sync the bulk of the value log in advance, so that _prepare_values() has little left to
+        # sync.  It must be quick, because until the flush starts, new values take a more expensive
+        # path: they are stored in LevelDB instead of the value log.
         values.sync()
         self._held.update()
 
@@ -115,8 +115,8 @@ class DatabaseWriter:
         self._prepare_values()
         write(db)
 
-        # If the write made LevelDB flush on its own, other threads have resumed appending unsynced
-        # values to the value log.  Sync the value log again before the explicit flush.
+        # Prepare again, in case write() made LevelDB flush on its own.  Once a flush has started,
+        # other threads go back to appending values without syncing them.
         self._prepare_values()
         flush(db)
 

@@ -5,8 +5,9 @@ until it reaches a live key, even if that key is far beyond the range being read
 deletions, that takes about 0.3 s on every scan.  This module remembers the longest gaps, so that an
 iterator can seek past them instead.
 
-An iterator has to know that a gap comes next before it steps into it.  A gap therefore starts
-immediately after a live key, and is extended backward when that key is deleted.
+A single step into a gap already walks through all of it, so the iterator must seek from the last
+live key before the gap.  A gap therefore starts immediately after a live key, and is extended
+backward when that key is deleted.
 """
 
 from __future__ import annotations
@@ -42,13 +43,12 @@ class Gap(NamedTuple):
     start: bytes
     stop: bytes
     entries: float
-    """The estimated number of deleted or overwritten entries in the gap.  The estimate is added
-    again whenever an iterator crosses the gap slowly, so frequently crossed gaps are the last to be
-    forgotten."""
+    """The estimated number of dead entries in the gap, summed over all slow crossings by iterators.
+    When there are too many gaps, those with the lowest sum are forgotten first."""
 
     @property
     def previous(self) -> bytes | None:
-        """The key immediately before the gap, or None if ``start`` has no direct predecessor."""
+        """The key just before the gap, or None if it cannot be derived from ``start``."""
         return self.start[:-1] if self.start.endswith(b"\x00") else None
 
 
@@ -113,9 +113,9 @@ class Gaps:
             known = self._from(start)
             entries = (perf_counter() - began) / ENTRY_SECONDS
             if known.stop <= key and known.entries > BACKWARD_COST * entries:
-                # Slow seeks keep starting just before the known gap, so the gap really begins
-                # earlier.  Find its real start by stepping backward.  That is slow too, but by now
-                # the seeks have cost more.
+                # This seek started before a known gap and still ran through it, so the gap begins
+                # earlier than recorded.  Step backward to find its real start.  That is slow, so do
+                # it only once the slow seeks have together cost more than it will.
                 start = step_back(cursor) + b"\x00"
                 cursor.seek(key)
             self._add_if_slow(cursor, start, began, used)
@@ -124,9 +124,9 @@ class Gaps:
     def _add_if_slow(self, cursor: Cursor, start: bytes, began: float, used: float) -> None:
         """Record a gap from ``start`` to the cursor if skipping deleted keys made the move slow.
 
-        Time spent in other threads or on reading a large value does not count.  ``began`` is the
-        ``perf_counter()`` just before the move.  ``used`` is a ``thread_time()`` from some earlier
-        point, because that clock is too expensive to read before every move.
+        ``began`` is the ``perf_counter()`` just before the move.  ``used`` is an earlier reading of
+        ``thread_time()``, which is too expensive to call before every move.  The smaller of the two
+        elapsed times counts, so that waiting for other threads is not mistaken for a gap.
         """
         seconds = min(perf_counter() - began, thread_time() - used)
         if seconds > SLOW_SECONDS and cursor.valid():

@@ -14,8 +14,8 @@ from uring.raft_node.store.overlay import Item, Overlay
 from uring.raft_node.store.value_log import Value
 
 FEW_WRITES = 32
-"""If a transaction has at most this many writes, an iteration first checks whether any write is in
-its key range.  That is faster than building an :class:`Overlay`."""
+"""The maximum number of writes for which an iteration checks them one by one against its key range.
+If none is in the range, the iteration avoids building an :class:`Overlay`."""
 
 
 class Store(Protocol):
@@ -53,9 +53,9 @@ class StateTransaction:
 
     def get_all(self, keys: Sequence[bytes]) -> dict[bytes, bytes | None]:
         """See :meth:`uring.raft_node.store.state.StateStore.get_all`."""
-        # Guess that the keys are about to be written if this transaction has written anything.
-        # Read-only queries never write.  A transaction that applies a log entry writes the entry's
-        # session record first, before it reads the old values for its puts.
+        # If this transaction has already written something, assume that it reads these keys in
+        # order to update them.  The guess works because queries never write, whereas applying a log
+        # entry always begins with a write (the record that detects duplicate entries).
         is_update = bool(self.writes)
         found = self._store.get_all(keys, for_update=is_update)
         for key in found.keys() & self.writes.keys():

@@ -5,9 +5,9 @@ values of append-only keys are written once, to files in ``db/``, and LevelDB st
 to them.  Each file is named after its first key.
 
 A pointer must never become durable before its value, or a power cut would leave the pointer
-dangling.  The files are therefore synced before each LevelDB flush.  Values written between that
-sync and the start of the flush need extra care, because the flush could still include their
-pointers.  Such values are stored inline in LevelDB or, if they are large, synced immediately.
+dangling.  The files are therefore synced before each LevelDB flush.  A value that arrives after
+that sync, but before the flush starts, would still have its pointer flushed.  Such a value is
+stored in LevelDB itself instead or, if it is large, is appended to a file and synced immediately.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ from uring.raft_node.store.state_cache import RECORD_OVERHEAD
 FILE_BYTES = 16 << 20
 """Once a value file has this many bytes, a new file is started after the next flush."""
 SMALL_FILE_BYTES = 1 << 20
-"""The minimum size of each file of a small value log."""
+"""The minimum size in bytes that a value file must reach before a new file is started."""
 SMALL_FILES = 8
-"""The approximate number of files into which a small value log is split.
+"""The approximate number of files for a value log that is too small to fill them to FILE_BYTES.
 
-Space is reclaimed only by deleting whole files, so a single large file could hold several times
-more data than is still needed.
+Space is reclaimed only by deleting whole files.  If a small log were kept in a single file, most of
+that file could be obsolete values.
 """
 UNFLUSHED_BYTES = WRITE_BUFFER // 2
 """LevelDB should be flushed once this many bytes were written to it since the last flush."""
@@ -54,12 +54,13 @@ WRITE_BYTES = 1 << 20
 """The approximate size in bytes of each write to a value file.
 
 Small values are combined into writes of this size.  A very large value is written and synced in
-parts of this size.  Otherwise, it would fill the disk's queue and stall the syncs of the Raft log.
-Keep the size below 2 MiB: for larger buffers, malloc requests fresh pages from the kernel.
+parts of this size, so that it does not fill the disk's queue and stall the Raft log's syncs.  Keep
+the size below 2 MiB, because malloc requests fresh pages from the kernel for larger buffers.
 """
 SUFFIX = ".values"
 MARK = b"\xff"
-"""The first byte of every pointer.  Values of append-only keys must not start with this byte."""
+"""The first byte of a pointer into the value log.  It distinguishes pointers from values stored in
+LevelDB itself, so the values of append-only keys must not start with it."""
 _POINTER = struct.Struct(">cQII")
 """The layout of a pointer: MARK, then the value's offset, length and CRC-32."""
 
@@ -137,9 +138,9 @@ class ValueLog:
     _flushing: int = field(default=0, init=False)
     """The value of ``_unflushed`` when the running flush began."""
     _logs: set[Path] | None = field(default=None, init=False)
-    """The paths of LevelDB's write-ahead logs when the running flush began.  While this is set, new
-    writes may become part of that flush.  It is None if no flush is running, or once LevelDB has
-    switched to a new write-ahead log."""
+    """The paths of LevelDB's write-ahead logs at the last :meth:`begin_flush`, used to detect when
+    the flush really starts: LevelDB then creates a new log.  Until then, new writes may become part
+    of the flush.  None if no flush is about to start."""
 
     @property
     def wants_flush(self) -> bool:
@@ -158,8 +159,8 @@ class ValueLog:
         size in bytes of the other changes in the same LevelDB batch.
         """
         if self._logs is not None and not self._logs.issuperset(self._path.glob("*.log")):
-            # LevelDB has switched to a new write-ahead log, so later writes are not part of the
-            # running flush.
+            # A new write-ahead log shows that LevelDB has started the flush, so the flush cannot
+            # include this batch.
             self._logs = None
         # With more unflushed bytes than this, LevelDB may soon flush on its own.
         last_resort = UNFLUSHED_BYTES * 3 // 2
@@ -208,9 +209,9 @@ class ValueLog:
         self.files[-1].sync()
 
     def begin_flush(self) -> None:
-        """Stop adding unsynced values to the files until LevelDB has started its flush.
+        """Prepare for a LevelDB flush.  The caller must call :meth:`sync` next.
 
-        The caller must then call :meth:`sync`, to make the earlier values durable.
+        From now until LevelDB starts the flush, :meth:`store` leaves no new value unsynced.
         """
         self._logs = set(self._path.glob("*.log"))
         self._flushing = self._unflushed
@@ -218,8 +219,8 @@ class ValueLog:
     def end_flush(self, deleted: bytes) -> Files:
         """Finish a flush, and return the files that the caller must remove from disk.
 
-        All keys before the key ``deleted`` have been deleted.  Files that hold only values of such
-        keys are obsolete.
+        ``deleted`` is the key before which all append-only keys have been deleted.  A file is
+        obsolete if it holds only the values of such keys.
         """
         self._logs = None
         self._unflushed -= self._flushing

@@ -24,8 +24,8 @@ class StateView:
 
     _database: Database
     _write_pending: Callable[[], None]
-    """A function that writes the changes that were pending when the view was created to LevelDB.
-    :meth:`hold` is called as soon as they are written."""
+    """A function that writes to LevelDB the changes that were pending when the view was created.
+    Whichever thread writes those changes then calls :meth:`hold`."""
     _source: Source | None = field(default=None, init=False)
     _is_closed: bool = field(default=False, init=False)
     _in_use: threading.Lock = field(factory=threading.Lock, init=False)
