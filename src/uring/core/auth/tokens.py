@@ -47,9 +47,9 @@ TOKENS_MAX = 1024
 PREFIXES_MAX = 16
 NAME_BYTES_MAX = 255
 RETRIES_MAX = 100
-"""The maximum number of requests waiting for a leader that are retried on one tick.  Retrying this
-many takes about 10 ms.  Retrying all clients' requests at once could block the node for so long
-that no election succeeds."""
+"""The maximum number of requests that are retried per tick while they wait for a leader.  This many
+retries take about 10 ms.  Retrying all requests at once could block the node for so long that no
+election succeeds."""
 NO_SECRET = b""
 """Stored instead of a digest when a client certificate identifies the client."""
 TEXT_BYTES_MAX = 256
@@ -76,7 +76,7 @@ class Token(Struct, frozen=True, array_like=True):
 
     @property
     def is_certificate(self) -> bool:
-        """Whether clients prove this identity with a certificate named ``name``, not a secret."""
+        """Whether clients authenticate with a certificate for ``name`` instead of a secret."""
         return self.digest == NO_SECRET
 
 

@@ -174,7 +174,8 @@ class MemberView:
     probe: ProbeResult | None = None
     """The result of probing the member's address."""
     answer: ProbeResult | None = None
-    """The probe result if this member responded; None if nothing or a different node did."""
+    """The same as ``probe`` if this member responded.  None if there was no response, or if a
+    different node responded at the member's address."""
     stopped: Process | None = None
     """The member's process, if it is on this machine and suspended (for example by SIGSTOP)."""
 
@@ -195,7 +196,7 @@ class MemberView:
     def answers(self) -> bool:
         """Whether the member responds to requests.
 
-        If we cannot connect to the member, the reports of other nodes decide.
+        If we cannot connect to the member at all, rely on the other nodes' reports about it.
         """
         return self.outcome == Outcome.UNAUTHORIZED or (
             self.is_alive and self.outcome != Outcome.SILENT
@@ -303,7 +304,7 @@ class Cluster:
         return max(0, self.commit - known) if known else 0
 
     def connected_voters(self) -> list[MemberView]:
-        """Return the largest group of voters that a single responding node is connected to."""
+        """Return the connected voters, as seen by the responding node that reaches the most."""
         groups = [
             [voter for voter in self.voters if self._is_connected(result, voter)]
             for result in self.results
@@ -330,10 +331,8 @@ class ClusterView:
     process: Callable[[str], Process | None] = lambda address: None
     """A function that returns the local process listening at an address, if any."""
     clusters: list[Cluster] = field(init=False)
-    """The clusters found.
-
-    They are sorted by how many of their addresses the operator supplied, highest number first.
-    """
+    """The clusters found, starting with the one that has the most addresses that the operator
+    supplied."""
 
     def __attrs_post_init__(self) -> None:
         groups: dict[str, list[ProbeResult]] = {}

@@ -29,7 +29,7 @@ from uring.core.diagnosis.rejected_nodes import RefusedNodes
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0
-"""Clock skew above this is reported, because certificates and logs depend on the wall clock."""
+"""Clock skew above this is reported, because it affects certificate checks and log timestamps."""
 HERE = "this machine"
 
 _CONNECTION_ERRORS = {
@@ -248,7 +248,8 @@ def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
 
     For a member that was not probed, the offset is estimated from other nodes' reports.
     """
-    # Add this machine's clock, unless we are a node: then it is among the results below.
+    # Add this machine's clock as the reference.  If a node runs this check, its clock is already
+    # among the results below.
     found = {} if view.by_node else {HERE: (0.0, 0.0)}
     for result in view.results:
         if result.clock is not None:
@@ -265,9 +266,8 @@ def clocks(view: ClusterView) -> dict[str, tuple[float, float]]:
 
 def _check_clocks(view: ClusterView) -> Iterator[Finding]:
     found = clocks(view)
-    # Each clock is normally compared with the median.  With only two clocks, the median cannot show
-    # which one is wrong, so use this machine's clock as the reference.  The finding is then about
-    # the other clock, which is the one that an operator would adjust.
+    # Compare each clock with the median.  With only two clocks, the median cannot show which one is
+    # wrong, so trust this machine's clock and report the other one.
     middle = 0.0 if len(found) == 2 else median([offset for offset, _ in found.values()])
     for name, (offset, uncertainty) in found.items():
         ahead = offset - middle

@@ -28,7 +28,7 @@ MIB = 2**20
 FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05
 FREE_ENOUGH = 2**30
-"""With this many free bytes, a disk does not need to have ``FREE_SHARE`` of its size free."""
+"""A disk with this many free bytes is not reported, even if less than FREE_SHARE of it is free."""
 
 
 def check_space(member: MemberView) -> Finding | None:

@@ -29,7 +29,8 @@ def _diverged(cluster: Cluster, result: ProbeResult) -> Finding:
         "if the right disk of a member still exists: stop that member, and start it with that disk",
         f"otherwise decide which member's data to keep: see {_MANUAL}",
     )
-    # Use the probed address.  A node on a cloned disk would advertise the original node's address.
+    # Name the node by the address that we probed.  If it runs on a cloned disk, the address that it
+    # advertises belongs to the original node.
     subject = f"node {result.id} ({plain(result.address)})"
     reason = str(result.status.get("unavailable"))
     return Finding(Kind.WRONG_DISK, subject, _TEXT, [reason, *logs], advice)

@@ -148,7 +148,7 @@ class RefusedNodes:
         self._add(Kind.WRONG_CLUSTER, f"{first} and {second}", text, [evidence], advice)
 
     def _id_or_trust(self, result: ProbeResult, problem: PeerProblem) -> bool:
-        """Report ``problem`` if it is a duplicate node ID or a lack of trust between two nodes.
+        """Report ``problem`` if it is a duplicate node ID or a failed authentication between nodes.
 
         Return whether it was reported.
         """

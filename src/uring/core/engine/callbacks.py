@@ -29,10 +29,10 @@ _log = Logger(namespace="uring.requests")
 
 
 class Forgotten(Refused, frozen=True):
-    """The result of a retried put that had already been applied, if the key's old value is lost.
+    """The result of a retried put whose first attempt succeeded, if etcd lost the old value.
 
-    The old value is lost once etcd has compacted it.  If the client asked for the old value, it
-    gets OutcomeUnknown.  Otherwise the reply is built from ``result``.
+    The key's old value cannot be read once etcd has compacted it.  If the client asked for that
+    value, it gets OutcomeUnknown.  Otherwise the reply is built from ``result``.
     """
 
     result: OpResult

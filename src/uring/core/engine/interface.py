@@ -164,7 +164,7 @@ class Engine(Protocol):
     def lease_seconds_left(self, lease: int) -> Deferred[float | None]:
         """Fire with the lease's remaining TTL, or with None if the leader is not tracking it.
 
-        May fail with Unavailable.
+        Fail with Unavailable if the leader cannot be asked.
         """
 
     def probe_disk(self) -> Deferred[dict[str, Any]]:
@@ -177,9 +177,9 @@ class Engine(Protocol):
         """Map the ID of each current or former member to the revision at which it last joined."""
 
     def begin_backup(self, stale: bool = False) -> BackupSource:
-        """Start streaming a backup of the current state.  May raise Unavailable.
+        """Start streaming a backup.  Raise Unavailable if the node cannot provide one now.
 
-        If ``stale`` is true and the cluster has no tokens, this works without a quorum.
+        If ``stale`` is true and the cluster has no access tokens, this works without a quorum.
         """
 
     def add_member(
@@ -204,4 +204,7 @@ class Engine(Protocol):
         """Transfer leadership to ``node_id``, and fire once that node is the leader."""
 
     def watch(self, watch: Watch, sink: Sink) -> Subscription:
-        """Deliver changes to ``sink`` until either side ends the watch.  May raise Unavailable."""
+        """Deliver changes to ``sink`` until either side ends the watch.
+
+        Raise Unavailable if the node cannot serve watches now.
+        """

@@ -54,7 +54,7 @@ class TimerActivity:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no timer attempt has started or finished in the period that the chart covers."""
+        """Whether the chart is empty: no timer attempt started or finished in its period."""
         first = _Step(*self._steps[:_WIDTH]) if self._steps else _Step(0)
         now = self._totals(0)
         return now.started + now.succeeded + now.failed == (

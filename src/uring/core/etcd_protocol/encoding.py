@@ -320,8 +320,8 @@ def _to_fields(shape: type[Message], value: Any) -> Any:
 
 def request_from_json(shape: type[M], data: bytes) -> M:
     """Like :func:`from_json`, but raise TooManyFields if REQUEST_FIELDS_MAX is exceeded."""
-    # Estimate the number of fields without parsing, by counting commas and opening braces.  Keys
-    # and values cannot inflate the count, because base64 contains neither character.
+    # Estimate the number of fields without parsing, by counting commas and opening braces.  Stored
+    # keys and values are base64-encoded, so they contain neither character.
     if data.count(b",") + data.count(b"{") > REQUEST_FIELDS_MAX:
         raise TooManyFields
     return from_json(shape, data)

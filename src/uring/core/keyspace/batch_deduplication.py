@@ -59,8 +59,8 @@ def is_first_time(
         applied = 0
     if sequence < settled or applied >> (sequence - settled) & 1:
         return False
-    # The floor is the sequence number at which the bitmap starts.  Advance it, but never past this
-    # batch, whose bit has yet to be set.
+    # ``applied`` is a bitmap of the applied batches, starting at the sequence number ``floor``.
+    # Advance the floor, but not past this batch, and then set this batch's bit.
     floor = max(settled, min(floor, sequence), sequence - WINDOW + 1)
     applied = applied >> (floor - settled) | 1 << (sequence - floor)
     # Count the trailing one bits: these batches were applied without a gap, so the floor can move
@@ -91,10 +91,10 @@ def postpone(transaction: Transaction, proposer: int, incarnation: int, sequence
 def follows_postponed(
     transaction: Transaction, proposer: int, incarnation: int, floor: int
 ) -> bool:
-    """Return whether the proposer created a batch before it learned of an earlier postponement.
+    """Return whether this batch was created while an earlier, postponed batch was still pending.
 
-    ``floor`` is the lowest sequence number that the proposer was still waiting for when it created
-    the batch.  If the last postponed batch is at or above that number, it was still pending.
+    ``floor`` is the lowest sequence number that the proposer was waiting for when it created this
+    batch.  A postponed batch with that number or a higher one was therefore still pending.
     """
     record = transaction.get(_KEY.pack(b"p", proposer, incarnation >> _INSTANCE_SHIFT))
     return record is not None and (incarnation, floor) <= _HEAD.unpack(record)

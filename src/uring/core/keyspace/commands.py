@@ -20,8 +20,8 @@ ASSIGNMENT = "assignment"
 """The label of transactions that assign partitions.  Such a transaction is accepted even if the
 disk is full."""
 IMPORT = "import"
-"""The label of transactions in which a client stores system keys.  Such a transaction is rejected
-if the disk is full."""
+"""The label of transactions in which ``uring copy`` imports system keys.  Unlike other writes to
+system keys, they are rejected if the disk is full."""
 
 Target: TypeAlias = Literal["value", "version", "create", "mod", "lease"]
 Operator: TypeAlias = Literal["=", "!=", "<", ">"]
@@ -63,8 +63,8 @@ class Range(_Entry, frozen=True, tag="R"):
     """The maximum size of the result in bytes, or 0 for the largest allowed size."""
     delimiter: bytes = b""
     """A byte that separates path components, like "/".  If set, the range is listed like a
-    directory: keys that contain the delimiter after the prefix are grouped into folders.  The range
-    must end where the prefix ends, but ``key`` may start partway through it."""
+    directory: keys that contain the delimiter after the prefix are grouped into folders.  ``end``
+    must then be the end of the prefix's range, whereas ``key`` can be anywhere in that range."""
     prefix: int = 0
     """With ``delimiter``, the length in bytes of the prefix (the "directory") being listed."""
     sort: Literal["", "key", "value", "version", "create", "mod"] = ""
@@ -163,7 +163,10 @@ class Expire(_Entry, frozen=True, tag="E"):
 
 
 class ExpireInTerm(Expire, frozen=True, tag="F"):
-    """Like Expire, but effective only in a log entry of ``term``.  Requires cluster version 4."""
+    """Like Expire, but ignored unless its log entry has the Raft term ``term``.
+
+    Requires cluster version 4.
+    """
 
     term: int
 
@@ -198,9 +201,9 @@ class Once(_Entry, frozen=True, tag="O"):
 class Call(_Entry, frozen=True):
     """Identifies one client request across all of its retries.
 
-    ``key`` is the idempotency key.  ``stamp`` is the position of the cluster's queue of remembered
-    requests before the first attempt.  It shows whether the cluster could have forgotten an earlier
-    attempt (see idempotency.py).
+    ``key`` is the idempotency key.  The cluster remembers only a limited number of these keys.
+    ``stamp`` records how many it had seen before the first attempt, so that the cluster can tell
+    whether it may have forgotten this one (see idempotency.py).
     """
 
     key: str
@@ -210,7 +213,7 @@ class Call(_Entry, frozen=True):
 class Stamped(Once, frozen=True, tag="S"):
     """Like Once, but safe even if a duplicate arrives after its idempotency key was forgotten.
 
-    ``stamp`` (see :class:`Call`) reveals that the request is that old, and it is then rejected.
+    Such a late request is recognized by its old ``stamp`` (see :class:`Call`), and is rejected.
     Requires cluster version 4.
     """
 
@@ -221,9 +224,9 @@ class Stamped(Once, frozen=True, tag="S"):
 class Step(Stamped, frozen=True, tag="A"):
     """One attempt to write in a read-modify-write request.  Requires cluster version 4.
 
-    All steps of a request share an idempotency key.  The first step that is a transaction whose
-    comparisons hold finishes the request.  Any later step has no effect: it succeeds with no
-    results if it is a transaction, and is rejected otherwise.
+    All attempts of a request share an idempotency key.  The request is finished once one of its
+    transactions succeeds, and later attempts have no effect.  A later transaction reports success
+    with no results, and any other later command is rejected.
     """
 
 

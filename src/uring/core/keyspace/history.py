@@ -81,11 +81,11 @@ def oldest(state: Readable) -> int:
 
 
 def snapshot_part(state: Readable) -> tuple[tuple[bytes, bytes], dict[bytes, bytes | None]]:
-    """Return how to trim the change history in a snapshot.
+    """Return (key range to omit, keys to override) for trimming the history in a snapshot.
 
-    The first item is the key range of the old history records to omit.  The second item maps
-    bookkeeping keys to the values that they must have in the snapshot.  The result is the same on
-    all nodes, because every node has the newer records that remain.
+    The range holds the old history records.  The overrides are the bookkeeping values that match
+    the trimmed history.  Every node has the newer records that remain, so the result is the same on
+    all nodes.
     """
     newest, size = present(state)
     first = _first_after(state, range(oldest(state), newest), size - SNAPSHOT_BYTES)

@@ -108,8 +108,8 @@ def stamp(state: Readable) -> int:
 def is_valid(state: Readable, given: int) -> bool:
     """Return whether the idempotency stamp ``given`` is recent enough to detect duplicates.
 
-    That is the case if no request has been forgotten that was applied after the stamp was issued.
-    A stamp from the future is also invalid, because it comes from another cluster, or from before a
+    It is if the cluster still remembers every request that was applied since the stamp was issued.
+    A stamp from the future is invalid, because it comes from another cluster, or from before a
     backup was restored.
     """
     following, oldest, _ = _counters(state)
@@ -158,8 +158,8 @@ def apply(
 
 
 def _earlier_result(transaction: Transaction, data: bytes | None, batch: Batch) -> Result:
-    # For a large result, ``data`` is only the key under which the result is stored.  The prefix
-    # identifies such a key, because no encoded result starts with that byte.
+    # A large result is stored under a separate key, and ``data`` is then that key.  The two cases
+    # are unambiguous, because no encoded result starts with _LARGE.
     if data and data.startswith(_LARGE):
         data = transaction.get(data)
     if not data:

@@ -44,7 +44,7 @@ AUTH = SYSTEM + b"auth"
 """The system key that stores all access tokens."""
 AUTH_REVISION = b"v"
 """The key that holds the revision at which AUTH last changed.  Every batch of commands checks that
-revision, so it is stored separately to avoid reading AUTH's value, which can be 100 kB."""
+revision, and reading it from AUTH itself would load a value of up to 100 kB."""
 _SORT_KEYS = {
     "key": attrgetter("name"),
     "value": attrgetter("value"),
@@ -70,8 +70,8 @@ class Batch(Struct):
     ending: dict[int, list[bytes]] = {}
     """The prefetched key names of the leases that upcoming commands will remove, by lease ID."""
     compared: bytes = b""
-    """The first key that the latest transaction compared.  An Unlock request revokes that key's
-    lease next, and knowing the key saves a scan for the lease's keys."""
+    """The first key that the latest transaction compared.  An Unlock request compares the lock's
+    key and then revokes its lease, so remembering the key saves a scan for that lease's keys."""
     auth_changed: bool = False
     has_omitted: bool = False
     """Whether values were omitted from any result (see omitted_values.py)."""

@@ -68,10 +68,10 @@ ID_STEPS = (1,) * 16 + (1000,) * 128
 past as many as 100,000 consecutive IDs that clients have chosen themselves."""
 OTHER_KEYS = "the lease has keys that this token does not have access to"
 GRANTS = 1 << 31
-"""When a client chooses a lease's ID, the lease's renewal count starts at a multiple of this value.
+"""The spacing between the initial renewal counts of leases whose IDs are chosen by clients.
 
-Each grant uses a different multiple.  If the client reuses an ID, a delayed Expire command for the
-old lease therefore cannot match the new lease's renewal count.
+A client may reuse an ID.  Each grant starts counting at a different multiple of this value, so that
+a delayed Expire command for the old lease cannot match the new lease's renewal count.
 """
 
 
@@ -295,10 +295,10 @@ def keep_alive(transaction: Transaction, command: KeepAlive) -> Lease:
 
 
 def term_of_ends(term: int, cluster_version: int) -> int:
-    """Return the term that a lease expiry command must carry in order to take effect.
+    """Return the Raft term that a lease expiry command must carry in order to take effect.
 
-    The result is ``term``, the term of the log entry that contains the command.  If the cluster
-    version still logs every renewal, expiry commands carry no term, and the result is 0.
+    Normally that is ``term``, the term of the command's log entry.  In older cluster versions,
+    which log every renewal, expiry commands carry no term, so the result is 0.
 
     ``cluster_version`` must be the cluster's current version, not the version recorded in the
     batch.  Otherwise an expiry that was proposed before an upgrade could remove a lease whose

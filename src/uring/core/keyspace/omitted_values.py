@@ -1,9 +1,9 @@
 """Omits values from the large results of write transactions, and fills them in later.
 
 Every node applies a transaction in its reactor thread, but only the node that replies to the client
-needs the values that the transaction read.  Keeping up to 64 MiB of values would be much slower
-than just counting their size, because the memory has to be freshly allocated.  So all nodes omit
-the values, and the replying node reads them again with :func:`complete`.
+needs the values that the transaction read.  Allocating memory for up to 64 MiB of values is slow,
+so all nodes omit them from the result.  The replying node then reads them again with
+:func:`complete`.
 """
 
 from __future__ import annotations

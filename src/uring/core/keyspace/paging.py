@@ -123,7 +123,7 @@ def _size_of(cursor: _Cursor) -> int:
 
 
 def _count(state: Readable, query: Range, revision: int, cursor: _Cursor | None) -> int | None:
-    """Return the number of keys in a range, by applying recent changes to the cursor's count.
+    """Return the number of keys in a range, by updating the cursor's count from the history.
 
     Return None if that is impossible, or if scanning the range would be faster.
     """

@@ -121,8 +121,7 @@ def _are_plain(compares: tuple[Compare, ...]) -> bool:
 def _is_flat(branch: tuple[Op, ...]) -> bool:
     """Return whether every operation in ``branch`` is simple enough for the fast path.
 
-    Each operation must use a single key, and must be valid whatever the stored keys and the cluster
-    version are.
+    Each operation must use a single key, and must be valid in every state and cluster version.
     """
     changed: set[bytes] = set()
     for op in branch:

@@ -44,7 +44,7 @@ class Transaction(Readable, Protocol):
         """Store several values; None deletes a key."""
 
     def append(self, key: bytes, value: bytes | LargeEncoding) -> None:
-        """Store ``value`` under a new key that no command reads, such as a history record's key."""
+        """Like :meth:`put`, but for a new key that is never read with ``get``: a history record."""
 
     def delete(self, key: bytes) -> None:
         """Remove ``key`` if it exists."""

@@ -265,7 +265,8 @@ def _prepare_endings(
     """Prefetch the keys for consecutive commands that revoke or expire leases.
 
     Reading each lease's keys separately is slow.  Prefetching is safe, because removing one lease
-    does not affect another lease's keys.  This applies no commands, so it returns no results.
+    does not affect another lease's keys.  Unlike the other fast paths, this function applies no
+    commands, so it returns an empty list.
     """
     if batch.version > 1 and len(commands) > 1:
         ids = [each.lease for each in commands]
@@ -392,8 +393,8 @@ def _end_lease(transaction: Transaction, command: Revoke | Expire, batch: Batch)
     is_outdated = isinstance(command, Expire) and _is_outdated(command, lease, batch)
     is_remembered = batch.version >= idempotency.STAMPS_VERSION
     if not lease.is_ending and (not lease.alive or is_outdated):
-        # If the lease does not exist, this command may have overtaken the command that grants it.
-        # Remember the ID, so that the late grant fails.
+        # A revocation can arrive before the delayed grant of the same lease.  Remember the ID of a
+        # missing lease, so that such a grant fails.
         if is_remembered and not lease.alive:
             idempotency.note_end(transaction, lease.id)
         return lease

@@ -11,9 +11,9 @@ EPOCH = 1_735_689_600
 PER_SECOND = 100_000
 """An upper bound on the average number of revisions or lease IDs that a cluster assigns per second.
 
-At this rate, the revision stays below 2**47 until 2069.  That bound matters because ring members
-compute the ID of a partition transfer by shifting a revision left by 16 bits, and programs store
-those IDs as 64-bit integers.
+It must not be much higher.  Ring members shift a revision left by 16 bits to form a transfer ID,
+which programs store as a 64-bit integer.  At this rate, the revision stays below 2**47 until 2069,
+so those IDs fit.
 """
 REVISION_MAX = 1 << 52
 """The highest revision that a cluster may skip to.  It keeps fencing tokens below 2**53, the limit

@@ -69,7 +69,8 @@ def apply(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult | R
 
 
 def refusal(excess: OverBudget) -> Refused:
-    # Existing programs expect the code "conflict" when a transaction deletes or replaces too much.
+    # TooManyChanges is reported as "conflict", not "too_large", because existing programs expect
+    # that code.
     return Refused("conflict" if isinstance(excess, TooManyChanges) else "too_large", str(excess))
 
 
@@ -102,9 +103,10 @@ def attempt(transaction: Transaction, command: Txn, batch: Batch) -> TxnResult |
 
 
 def finish(command: Txn, result: TxnResult, batch: Batch, before: int) -> TxnResult:
-    """Increment the revision if the transaction changed a key, or else report a failed CAS.
+    """Finish a transaction: increment the revision if it changed any key.
 
-    ``before`` is the number of events that ``batch`` had when the transaction started.
+    If a compare-and-swap changed nothing, emit a FailedTxn event instead.  ``before`` is the number
+    of events that ``batch`` had when the transaction started.
     """
     if len(batch.events) > before:
         batch.revision += 1

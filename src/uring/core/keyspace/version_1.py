@@ -41,9 +41,9 @@ UNLIMITED = Budget(maxsize, maxsize)
 UNKEPT_READS = Budget(2_000_000, 1 << 30)
 """The work budget for range reads in a transaction that has no idempotency key.
 
-Release 0.1.0 had no such budget, but adding it cannot make replicas diverge, because the results
-are not stored.  Current nodes never propose reads this large.  Without the budget, an old log that
-contains such a read could not be applied.
+Release 0.1.0 had no such budget, so its logs may contain reads that are too large to replay.
+Cutting these reads short cannot make replicas diverge, because their results are not stored.
+Current nodes never propose reads this large.
 """
 
 

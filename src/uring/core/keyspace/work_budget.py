@@ -58,10 +58,10 @@ class Work:
         return self.parts + 8 * self.alone + self.keys + (self.size >> 10)
 
     def check(self, coming: int = 0) -> None:
-        """Call ``on_heavy`` if the work has reached the threshold ``check_from``.
+        """Call ``on_heavy`` if the work, plus ``coming`` more steps, reaches ``check_from``.
 
-        ``coming`` is the number of steps that the caller is about to take.  They count as already
-        done.
+        Pass ``coming`` before starting an expensive operation, so that the callback runs
+        beforehand.
         """
         if self.steps + coming >= self.check_from:
             self.check_from = maxsize

@@ -23,19 +23,21 @@ from uring.core.placement.shares import NodeShare, interleaved
 from uring.core.recipes.partitions import WEIGHT_MAX
 
 FAILED_SECONDS = 600
-"""How long a partition that failed on a worker still counts toward that worker's share."""
+"""After a worker gives up a failing partition, balancing counts the partition as that worker's for
+this long, so that the worker does not receive another in its place."""
 ROUND_PERCENT = 9
 """The maximum percentage of the partitions that one round of load balancing may move."""
 UNEVEN = 1.15
 """Partitions move off a worker whose load exceeds its fair share by this factor."""
 VERY_UNEVEN = 1.3
-"""If a worker's load exceeds its fair share by this factor, a settling period starts."""
+"""If a worker's load exceeds its fair share by this factor, balancing becomes stricter for a while
+(a *settling period*)."""
 SETTLING_SECONDS = 30.0
-"""The length of the settling period, which follows a large change in the loads."""
+"""The length of a settling period, in which SETTLING_UNEVEN replaces UNEVEN."""
 SETTLING_UNEVEN = 1.07
-"""The threshold that replaces UNEVEN during a settling period.
+"""The stricter threshold for moving partitions after a large change in the loads.
 
-It leaves a margin below UNEVEN, so that normal fluctuation moves no partitions afterwards.
+Balancing to well below UNEVEN keeps normal fluctuation from causing more moves afterwards.
 """
 
 
@@ -72,12 +74,12 @@ class Targets:
     is_very_uneven: bool = field(default=False, init=False)
     _weights: list[int] = field(init=False)
     _owners: dict[int, int] = field(factory=dict, init=False)
-    """Maps each partition to the slot of the worker whose share it counts toward."""
+    """Maps each partition to the index of the worker that balancing treats as its owner."""
     _given_up: dict[int, int | None] = field(factory=dict, init=False)
-    """The partitions that a worker gave up after repeated failures.
+    """Maps each partition that a worker gave up after repeated failures to its new owner.
 
-    They still count toward that worker's share.  Each partition maps to the slot of its actual
-    owner, or to None if it has no new owner yet.
+    The value is a worker's index, or None if there is no new owner yet.  ``_owners`` still lists
+    the partition under the worker that gave it up.
     """
 
     def __attrs_post_init__(self) -> None:
@@ -137,8 +139,8 @@ class Targets:
 
     def _by_count(self, places: Sequence[int], tried: Set[int]) -> dict[int, int]:
         nobody = len(self._weights)
-        # Put the partitions that are in a crash trial first, so that they stay where they are: an
-        # overloaded worker gives away its last partitions, and a move would invalidate the trial.
+        # rearrange() takes partitions from the end of an overloaded worker's list.  Put those that
+        # are in a crash trial first, because moving them would invalidate the trial.
         if tried:
             places = sorted(places, key=lambda part: part not in tried)
         targets = array("H", (self._owners.get(part, nobody) for part in places))
@@ -192,11 +194,10 @@ class Targets:
         given_up = Counter(self._owners[part] for part in self._given_up)
         for slot, worker in enumerate(self._receivers.values()):
             if 2 * given_up[slot] > counted[slot]:
-                accepts[slot] = 0.0  # this worker only looks idle because most of its work fails
+                accepts[slot] = 0.0  # most of this worker's partitions fail, so give it no more
             elif self._found.workers[worker].balance != "load":
-                # This worker reports no loads, so a heavy partition would be mistaken for an
-                # average one after moving there.  Allow only partitions up to 1.5 times the mean
-                # load.
+                # This worker does not report loads, so every partition on it counts as average.
+                # Don't give it one above 1.5 times the mean, because the excess would go unnoticed.
                 accepts[slot] = 1.5 + IDLE_SHARE
         return accepts
 
@@ -209,9 +210,9 @@ class Targets:
         waiting = {n: result.pop(n) for n in sorted(suspects.with_state("waiting")) if n in result}
         if not waiting:
             return
-        # A suspect partition's first trial runs on the worker that balancing chose for it, so that
-        # nothing else has to move if the trial succeeds.  After a further crash, it is more
-        # important to separate the suspects, so they are distributed round-robin.
+        # A suspect's first trial runs on the worker that balancing chose for it, so that nothing
+        # has to move if the trial succeeds.  Suspects with more crashes are spread round-robin over
+        # the workers instead, so that the next crash narrows down the cause.
         counts = Counter(result.values())
         slots = sorted(range(len(self._weights)), key=lambda slot: (slot in busy, counts[slot]))
         likely = (part for part in waiting if suspects.parts[part].crashes > 2 + suspects.tolerance)

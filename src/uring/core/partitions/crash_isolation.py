@@ -6,20 +6,21 @@ A partition whose owner has crashed is a *suspect*, and is in one of four states
 - *waiting*: its next owner crashed too, so it stays unassigned until its trial.
 - *trial*: a worker runs it together with only a few other suspects.  If the worker survives a
   little longer than the previous owner did, they are cleared.  If it crashes, only these few remain
-  under suspicion.
-- *aside*: the partition has crashed three workers as the only suspect on trial.  It is *set aside*:
-  no worker runs it, apart from retries with exponential backoff.
+  under suspicion.  In a *solo trial*, the partition is the worker's only suspect on trial.
+- *aside*: the partition has failed three solo trials in a row.  It is *set aside*: no worker runs
+  it, apart from retries with exponential backoff.
 
-The second and third of those solo trials each require a *calm* first: a few seconds in which no
-worker crashes.  If something else is killing workers, it also does so during the calm, which resets
-the count.  If there is never a calm, a suspect is set aside after many failed trials, provided that
-another worker has stayed up meanwhile.
+The second and third solo trials start only after a *calm*: a few seconds in which no worker
+crashes.  If something else is killing workers, a crash during that wait reveals it, and resets the
+count of failed trials.  If there is never a calm, a suspect is set aside after many failed trials,
+provided that another worker has stayed up meanwhile.
 
-A *false alarm* (the main suspect passes its trial), or a crash that the main suspect cannot
-explain, shows that workers also die for other reasons.  Each such event raises the *tolerance*:
-partitions move immediately for one more crash before they have to wait.  For the next two minutes,
-a suspect is also in *doubt*, unless its owners crash as soon as they receive it.  A suspect in
-doubt needs many more crashes before it has to wait.
+Workers also die for unrelated reasons.  That becomes apparent when the suspect with the most
+crashes passes its trial (a *false alarm*), or when a worker crashes without owning that suspect.
+Each such event raises the *tolerance*, the number of extra crashes that a suspect is allowed before
+it has to wait.  For the next two minutes, suspects also get the benefit of the *doubt*: they need
+many more crashes before they have to wait, unless their owners crash immediately after receiving
+them.
 """
 
 from __future__ import annotations
@@ -36,38 +37,37 @@ from msgspec.structs import replace
 from uring.core.partitions.model import elapsed
 
 WATCHED_SECONDS = 120.0
-"""How long a partition must run on one worker after a crash until it is no longer a suspect."""
+"""A partition stops being a suspect once it has run on one worker for this long."""
 WAIT_SECONDS = 8.0
 """The maximum time that suspect partitions stay unassigned while they wait for a trial."""
 CALM_SECONDS = (4.0, 8.0)
-"""How long no worker may have crashed before a partition's second and third solo trials start."""
+"""The crash-free periods that must precede a suspect's second and third solo trials."""
 SLOW_SECONDS = 6.0
-"""If a partition's owners survive for longer than this, their crashes may be a coincidence."""
+"""A crash is *slow* if the worker had owned the partition for longer than this.  A slow crash may
+be unrelated to the partition."""
 SLOW_CRASHES = 8
-"""The number of such slow crashes after which the partition has to wait for a trial."""
+"""The number of slow crashes after which a partition is left unassigned until its trial."""
 TOLERANCE_MAX = 3
 QUICK_SECONDS = 1.0
-"""A crash within this time of receiving a partition is unlikely to be a coincidence."""
+"""If a worker crashes this soon after receiving a partition, the partition is the likely cause."""
 DOUBT_CRASHES = 12
-"""The number of crashes after which a partition has to wait for a trial, while workers are known to
-crash for other reasons too.
-"""
+"""While workers are known to crash for unrelated reasons, a partition keeps being reassigned until
+it has seen this many crashes.  Only then does it have to wait for a trial."""
 DOUBT_ALONE = 5
-"""In the same situation, the number of failed solo trials after which a partition is set aside."""
+"""While workers are known to crash for unrelated reasons, a partition is set aside only after this
+many failed solo trials in a row."""
 FAILED_TRIALS = 7
-"""The number of failed solo trials after which a partition is set aside, even if workers crash so
-often that there is never a crash-free period.
-"""
+"""A partition is set aside after this many failed solo trials in total, even if unrelated crashes
+keep resetting its count of consecutive failures."""
 SURVIVOR_SECONDS = 30.0
-"""FAILED_TRIALS applies only if another worker has been up for this long.
-
-If the partition's owners crash within QUICK_SECONDS, an uptime of QUICK_SECONDS is enough.
-"""
+"""FAILED_TRIALS applies only if another worker has been up this long, which shows that workers
+without the partition survive.  If the partition crashes its owners within QUICK_SECONDS, an uptime
+of QUICK_SECONDS is enough."""
 ASIDE_SECONDS = 30.0
 """The initial backoff before a set-aside partition is retried.  It doubles each time."""
 ASIDE_SECONDS_MAX = 900.0
 RETRY_SECONDS = 15.0
-"""The extra time that a worker must survive in a trial if the partition had been set aside."""
+"""The extra length of a trial for a partition that was previously set aside."""
 
 
 class Suspect(Struct, frozen=True, omit_defaults=True):
@@ -84,9 +84,9 @@ class Suspect(Struct, frozen=True, omit_defaults=True):
     delay: float = 0.0
     """How many seconds the partition's recent owners survived after receiving it."""
     alone: int = 0
-    """The number of consecutive crashes in which this was the only partition on trial.
+    """The number of consecutive failed solo trials, in which no other suspect was on trial.
 
-    The count is reset by any crash that happens outside a solo trial.
+    Any crash outside a solo trial resets the count.
     """
     failed_trials: int = 0
     """The number of failed solo trials.  Unlike ``alone``, unrelated crashes do not reset it."""
@@ -119,7 +119,7 @@ class Suspects:
     tolerance: int = 0
     """The number of recent crashes that the suspects did not cause, up to TOLERANCE_MAX."""
     false_alarm_at: float = 0.0
-    """The wall-clock time when a crash last turned out not to be caused by the suspects."""
+    """The wall-clock time of the latest crash that the suspects did not cause."""
     waits: list[float] = field(factory=list, init=False)
     """The delays, in seconds, after which the partition keeper must check the timeouts again."""
     new_aside: list[int] = field(factory=list, init=False)
@@ -146,13 +146,12 @@ class Suspects:
         if any(each.crashes > most and not each.asides for each in self.parts.values()):
             self.tolerate()
         tried = [part for part in ages if self.is_on_trial(part)]
-        # If the worker was running a suspect partition on trial, that partition explains the crash,
-        # so the worker's healthy partitions are not blamed.  Partitions with several earlier
-        # crashes are blamed anyway.  Otherwise a poison partition could hide behind the trials of
-        # others.
+        # If the worker was running a trial, the partitions on trial probably caused the crash, so
+        # don't blame its healthy partitions.  Still blame every partition with several earlier
+        # crashes, or a poison partition could escape blame during another partition's trial.
         blamed = [part for part in crashes if crashes[part] > 1] if tried else list(ages)
-        # Unless exactly one partition was on trial, something else may be killing workers.  That
-        # could also explain the solo trials that failed earlier, so reset their counts.
+        # This crash was not in a solo trial, so something else may be killing workers.  That could
+        # also be why earlier solo trials failed, so reset the counts of those failures.
         if len(tried) != 1:
             self.parts |= {n: replace(it, alone=0) for n, it in self.parts.items() if it.alone}
         for part in blamed:
@@ -173,8 +172,8 @@ class Suspects:
     def _blamed(
         self, before: Suspect, age: float, is_alone: bool, is_excused: bool, survived: float
     ) -> Suspect:
-        # A partition stops being a suspect after running for trial_seconds.  A greater age
-        # therefore means that the clock jumped, so cap the age.
+        # ``age`` is how long the crashed worker owned the partition.  It can exceed trial_seconds
+        # only if the clock jumped, because the suspect would have been cleared by then.
         if before.crashes > 1:
             age = min(age, before.trial_seconds)
         delay = round(min(max(age, before.delay / 2), WATCHED_SECONDS), 1)
@@ -231,9 +230,9 @@ class Suspects:
         self.parts[part] = replace(self.parts[part], state="waiting", since=0.0)
 
     def _is_over(self, passed: float, seconds: float, slack: float = 0.0) -> bool:
-        """Return whether a timeout of ``seconds`` has expired after ``passed`` seconds.
+        """Return whether ``passed`` has reached the timeout ``seconds``.
 
-        If not, schedule another check for ``slack`` seconds after the timeout expires.
+        If it has not, ask the keeper to check again ``slack`` seconds after the timeout expires.
         """
         if passed < seconds:
             self.waits.append(seconds - passed + slack)

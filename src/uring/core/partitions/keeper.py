@@ -87,7 +87,7 @@ class Keeper:
     _later: dict[str, float] = field(factory=dict, init=False)
     """For each partition set, the time at which its assignment must be recomputed."""
     _settled: dict[str, frozenset[int]] = field(factory=dict, init=False)
-    """For each partition set, the workers that are past the join debounce (SETTLE_SECONDS)."""
+    """For each partition set, the workers that have finished waiting for others to join."""
     _joining: dict[str, tuple[int, float, float]] = field(factory=dict, init=False)
     """For each partition set: (number of new workers waiting, first join time, last join time)."""
     _rounds: dict[str, _Rounds] = field(factory=dict, init=False)
@@ -138,7 +138,7 @@ class Keeper:
         return self._settled, self._joining, self._rounds, *measured
 
     def _forget(self, name: str) -> None:
-        """Drop all state of a deleted set, including the counters that survive a leader change."""
+        """Drop all state of a deleted partition set, including its move and crash counters."""
         measures = self._engine.measures
         for each in (*self._by_name(), measures.partition_crashes):
             each.pop(name, None)
@@ -182,7 +182,7 @@ class Keeper:
         self._later.pop(name, None)  # this run replaces any scheduled one
         is_round = name in self._rounds and self._rounds[name].begin(self._clock.seconds())
         (keys,) = await read(self._engine, partitions_range(name), stale=True)
-        # The read was truncated, so don't use it: workers that are missing from the result would be
+        # If the read was truncated, give up.  Any worker that is missing from the result would be
         # treated as dead.
         if keys.more:
             self._log.warn(

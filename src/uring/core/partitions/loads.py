@@ -44,7 +44,8 @@ class Noted(Struct, frozen=True):
 
     loads: list[Load | None] = []
     unsettled_at: float = 0.0
-    """The wall-clock time when the loads were last very uneven, or else were first measured."""
+    """The wall-clock time of the latest severe imbalance, or of the first measurement if there has
+    been none.  Balancing is stricter for a while after this time."""
 
 
 class Sample(Struct, frozen=True):
@@ -100,7 +101,7 @@ def read_loads(found: Partitions, now: float) -> Loads | None:
     noted = found.note("loads", _NOTED) or Noted()
     measured: list[float | None] = [None] * found.count
     if noted.loads and not found.count % len(noted.loads):
-        pieces = found.count // len(noted.loads)  # more than 1 if the set was resized since
+        pieces = found.count // len(noted.loads)  # more than 1 if a resize has split the partitions
         measured = [each and each / pieces for each in noted.loads] * pieces
     is_complete = True
     for each in found.owned:
@@ -132,7 +133,8 @@ class Evenness:
     imbalance: float | None
     """The load of the most loaded worker, divided by what it would be with ideal balancing."""
     too_heavy: dict[int, float]
-    """Maps each partition that would overload any worker to its load divided by a fair share."""
+    """The partitions that are too heavy for any worker.  Each maps to its load divided by the
+    largest worker's fair share."""
 
 
 def evenness(found: Partitions, loads: Loads) -> Evenness:

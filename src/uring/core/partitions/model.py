@@ -95,16 +95,17 @@ class Ownership(Struct, frozen=True, omit_defaults=True, gc=False):
     failed: bool = False
     """Whether the owner released the partition because its work kept failing."""
     failed_on: int = 0
-    """The ID of a previous owner on which the work kept failing, or 0.
+    """The ID of the previous owner if it gave up the partition because the work kept failing.
 
-    While this field is set, the current owner must keep the partition even if the work fails again.
+    Otherwise 0.  If it is set, the current owner must not give up the partition as well.
     """
     failed_at: int = 0
     """The wall-clock time when the partition moved away from the worker ``failed_on``."""
     assigned_at: int = 0
     """The wall-clock time when the owner received the partition, in whole seconds."""
     assigned_ms: int = 0
-    """The millisecond part of ``assigned_at``, which must stay an integer for older releases."""
+    """The milliseconds to add to ``assigned_at``.  They are stored separately because older
+    releases require ``assigned_at`` to be an integer."""
     load: Load | None = None
     """The partition's load as measured by the previous owner."""
 
@@ -259,10 +260,10 @@ def is_report(key: bytes) -> bool:
 
 
 def elapsed(since: float, now: float) -> float:
-    """Return the seconds between two wall-clock times.
+    """Return the absolute difference between two wall-clock times, in seconds.
 
-    The result is never negative.  If the clock was set back, a timeout that is based on it
-    therefore expires early, instead of lasting for hours.
+    If the clock is set back by hours, a signed difference would delay timeouts by as much.  With
+    the absolute difference, they expire early instead.
     """
     return abs(now - since)
 

@@ -61,7 +61,7 @@ def _set_weight(
 
 
 def _find(found: Partitions, worker: str) -> list[int]:
-    """Return the IDs of the running workers that match a name, an ID or HOST:PID."""
+    """Return the IDs of the running workers that ``worker`` names: by name, ID or HOST:PID."""
     named = [each for each in found.workers if found.worker_name(each) == worker]
     workers = named or [
         id_

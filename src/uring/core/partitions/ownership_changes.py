@@ -34,10 +34,11 @@ With this limit, a node can apply the transaction within tens of milliseconds.
 GROUP_MAX = 100
 """The maximum number of operations in one nested transaction.
 
-etcd allows 128 operations, counted across all nesting levels.
+It stays below etcd's limit of 128, toward which the enclosing transaction's operations also count.
 """
 FAILED_CHECK_SECONDS = 60.0
-"""How often to check whether a worker on which work failed may receive partitions again."""
+"""The interval between checks on a worker that gave up a failing partition, to see whether it may
+receive partitions again."""
 _ENCODE = msgspec.json.encode
 
 
@@ -128,10 +129,10 @@ def _note_loads(found: Partitions, loads: Loads, is_very_uneven: bool, now: floa
 
 
 def _resolve(found: Partitions, conflicts: Set[Owned], now: int) -> Iterator[Op]:
-    """Yield the operations that resolve conflicting ownerships, which takes two transactions.
+    """Yield the next operations to repair partitions whose ownership keys conflict.
 
-    The first transaction tells every running owner to stop.  Later, the ownership keys of the
-    owners that have stopped are deleted.
+    The repair takes two transactions.  The first tells every running owner to stop.  The second,
+    after the owners have stopped, deletes their ownership keys.
     """
     owners = [each for each in found.owned if each in conflicts]
     running = [each for each in owners if found.is_served(each) and not each.ownership.next]
@@ -209,9 +210,9 @@ class _Changes:
                         self.log.add(reason, each.number, found.worker_name(each.worker), name)
                     yield _stop(found, each, name, int(self.now))
             elif present.next is None and not self.withheld.isdisjoint(found.parts(each)):
-                # The partition is paused or set aside, so it has no next owner.  Set ``next`` to
-                # the current owner's own name: workers of every release stop whenever ``next`` is
-                # set.
+                # The partition is paused or set aside, so its owner must stop.  Workers of every
+                # release stop when ``next`` is set.  There is no next owner, so use the owner's own
+                # name.
                 name = found.worker_name(each.worker)
                 self.log.add("pause", each.number, name, None)
                 yield _stop(found, each, name, int(self.now))
@@ -277,9 +278,8 @@ class _Changes:
         if present.next is not None and present.released:
             return  # this move was logged when the owner was told to stop
         name = self.found.worker_name(owned.worker) or self.crashes.new.get(owned.worker)
-        # An earlier assignment may have recorded the crash but found no worker to take the
-        # partition.  The crash is then not in ``crashes.new``, but the partition is still listed as
-        # a suspect.
+        # ``crashes.new`` has only the crashes that were just detected.  If no worker could take the
+        # partition at the time of the crash, the partition's suspect record shows that crash.
         has_crashed = owned.worker in self.crashes.new or part in self.crashes.suspects.parts
         reason: Reason = "leave"
         if present.failed:

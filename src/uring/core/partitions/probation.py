@@ -168,8 +168,8 @@ class Crashes:
         before = self.programs.get(member.program)
         count = 0 if before is None else before.count
         if not ages and count < PROBATION_CRASHES:
-            # The worker owned no partitions, so don't count a crash.  It may have shut down
-            # cleanly, too quickly for the partition keeper to see that it was leaving.
+            # Don't count this as a crash, because the worker owned no partitions and is not
+            # crash-looping.  It may have shut down cleanly, too fast for the keeper to notice.
             return
         is_named = member.program.startswith("name ")
         self.new[worker] = member.program.removeprefix("name ") if is_named else str(worker)
@@ -179,19 +179,19 @@ class Crashes:
         if counts:
             self.programs.pop(member.program, None)  # reinsert, to keep the oldest crashes first
             self.programs[member.program] = Crashed(count + 1, self._now, round(uptime, 1))
-        # If the same worker crashes again while other workers keep running, the worker is a more
-        # likely cause than its partitions.
+        # Whether other programs are still running.  If they are, and this one keeps crashing, its
+        # own code or host is a more likely cause than its partitions.
         others = any(each.program != member.program for each in self.members.values())
-        # Blame the partitions that the worker owned.  Call blame() also if the last worker crashed
-        # while it owned nothing: that shows that no partition was the cause, so blame() resets the
-        # counts of failed solo trials.
+        # Blame the partitions that the worker owned.  If it owned none and was the last worker, no
+        # partition can be the cause.  Call blame() then too, because it resets the counts of failed
+        # solo trials.
         if ages or not self.members:
             uptimes = (elapsed(each.joined_at, self._now) for each in self.members.values())
             has_other_cause = counts and is_named and count > 0 and others
             self.suspects.blame(ages, has_other_cause, max(uptimes, default=0.0))
-        # A worker without partitions crashed while others keep running.  Don't call blame(),
-        # because it restarts the crash-free period that must precede a solo trial.  One
-        # crash-looping worker could then block those trials forever.
+        # The worker owned no partitions, and others are still running.  Calling blame() would
+        # restart the crash-free period that a suspect partition's solo trial waits for, so one
+        # crash-looping worker could delay that trial forever.
         else:
             self.suspects.tolerate()
         if self.suspects.new_aside:
@@ -214,9 +214,8 @@ class Crashes:
     def _is_successor(member: RunningWorker, crashed: Crashed) -> bool:
         """Return whether ``member`` may be a restart of the process that crashed.
 
-        A crash is detected only when the lease expires, so the new process may have joined before
-        ``crashed.at``.  It is therefore enough that ``member`` joined after the crashed process
-        did.
+        Compare with the time at which the crashed process joined, not with ``crashed.at``.  A crash
+        is detected only when the lease expires, and the restart may have joined before that.
         """
         return member.joined_at > crashed.at - crashed.uptime
 

@@ -24,8 +24,8 @@ Steps: TypeAlias = tuple[tuple[int, int], ...]
 """A sequence of reassignments, each as (vnode, new owner's slot)."""
 
 _Place: TypeAlias = tuple[int, int]
-"""A state of the search: (slot of the node that has an extra vnode, net number of moves that the
-chain has added to the rebalance)."""
+"""A state of the search: (slot of the node that currently has one vnode too many, change in the
+rebalance's total number of moves so far)."""
 
 
 @frozen

@@ -15,15 +15,15 @@ from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 GOAL = 1.05
-"""Partitions are moved off an overloaded worker until its fullness drops to this value.  A fullness
-of 1.0 is a perfect balance."""
+"""The target when offloading a worker: partitions are moved away until its load is at most this
+multiple of the ideal load."""
 FILLED = 0.95
 """A new worker stops receiving partitions when its load per weight reaches this fraction of the
 mean."""
 EXCHANGE_ABOVE = 1.12
-"""If a worker is fuller than this and no single move helps, it swaps partitions with another
-worker."""
-# An exchange of partitions must lower the worker's fullness by at least this much.
+"""If a worker's load exceeds this multiple of the ideal load, and moving a single partition does
+not help, it swaps partitions with another worker."""
+# An exchange must lower the worker's load by at least this fraction of the ideal load.
 EXCHANGE_GAIN = 0.03
 EXCHANGES_TRIED = 8
 """The maximum number of partitions, and of other workers, to try when offloading a worker."""
@@ -76,7 +76,7 @@ class Distribution:
             each.sort()
 
     def imbalance(self) -> float:
-        """Return the highest load per weight of any worker, relative to the ideal of 1.0."""
+        """Return the highest load per weight of any worker, divided by the best possible value."""
         return max(self._levels) / self._best
 
     def place(self, parts: Iterable[int]) -> None:
@@ -109,10 +109,9 @@ class Distribution:
                 givers.remove(giver)
 
     def relieve(self, above: float, moves_max: int) -> None:
-        """Move partitions off the workers whose fullness exceeds ``above``.
+        """Move at most ``moves_max`` partitions off the overloaded workers.
 
-        Fullness is a worker's load per weight, relative to the ideal of 1.0.  At most ``moves_max``
-        partitions move.
+        A worker is overloaded if its load exceeds ``above`` times the ideal load for its weight.
         """
         levels = self._levels
         goal = GOAL * self._best
@@ -189,9 +188,9 @@ class Distribution:
         place = min(end, bisect_left(movable, (wanted,)))
 
         def gain(load: float) -> float:
-            """Return how much the higher of the two workers' levels drops if ``load`` is moved.
+            """Return how much moving ``load`` would relieve the more loaded of the two workers.
 
-            The result is multiplied by the giver's weight, so that it is comparable to a load.
+            The result is the drop in load per weight, multiplied by the giver's weight.
             """
             return min(
                 load, (levels[giver] - levels[taker] - load / weights[taker]) * weights[giver]
@@ -212,9 +211,9 @@ class Distribution:
     def _exchange(self, part: int, taker: int, returned_max: int) -> tuple[float, list[int]]:
         """Evaluate giving ``part`` to ``taker`` in exchange for up to ``returned_max`` partitions.
 
-        Return (level, partitions that the taker would give back).  The level is the higher of the
-        two workers' resulting loads per weight, but never less than the level that GOAL aims for.
-        This method does not change the assignment.
+        Return (score, partitions that the taker would give back), without moving anything.  The
+        score is the higher of the two workers' resulting loads per weight, so lower is better.  All
+        exchanges that reach GOAL get the same score.
         """
         giver = self.owners[part]
         weights = self._weights

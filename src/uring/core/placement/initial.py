@@ -32,11 +32,10 @@ from uring.core.placement.shares import (
 )
 
 _ORDERS = 31
-"""The number of random permutations that are precomputed.  Each round (a segment of the ring) is
-shuffled with one of them."""
+"""The number of random permutations to precompute for shuffling the ring's segments."""
 _ROTATIONS = 24
-"""How many random rotations of a shuffled ring segment are tried, in search of a rotation that does
-not clash with the adjacent segments."""
+"""The number of random rotations to try for each shuffled ring segment, to find one that causes no
+replica clash with the adjacent segments."""
 _EXCHANGE_SIZE_MAX = 1 << 16
 """The maximum size, in vnodes, of a ring that :func:`_exchange` shuffles.  Larger rings skip that
 step."""
@@ -116,9 +115,8 @@ def _vary(owners: Owners, replicas: int, rounds: int) -> None:
                 break
         else:
             if not before.isdisjoint(owners[start : start + tail]):
-                # Every rotation that was tried clashes with a neighbouring round, and so does the
-                # unshuffled order.  Use the shuffled order, and leave the clashes to the local
-                # search.
+                # Neither the rotations nor the original order avoid a clash with the adjacent
+                # segments.  Keep the shuffled order; the local search handles the clash later.
                 owners[start:end] = array("H", order)
 
 

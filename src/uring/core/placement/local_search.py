@@ -185,7 +185,7 @@ class _Search:
                 best = exchange
                 best_gain = gain
                 if gain >= self.costs[vnode]:
-                    # This exchange gains as much as the vnode's clashes cost, so stop looking.
+                    # This exchange is good enough: it saves the whole cost of the vnode's clashes.
                     break
         return best
 
@@ -217,8 +217,8 @@ class _Search:
             giver = NOBODY if before is None else before[other]
             unmoved = (owner == origin) + (taker == giver)
             if (taker == origin) + (owner == giver) == unmoved:
-                # Swap the two vnodes' owners.  The condition ensures that the swap does not change
-                # the total number of moves.
+                # Swap the two vnodes' owners.  The condition checks that as many vnodes are on
+                # their original node after the swap as before, so the swap adds no moves.
                 yield (vnode, taker), (other, owner)
             elif moves and taker == giver and self._may_own(origin, 1) and self._may_own(taker, -1):
                 # Cancel this vnode's move, and move the other vnode instead.

@@ -40,8 +40,8 @@ _VNODES_TRIED = 64
 """When looking for a vnode to give away near a position in the ring, try at most this many
 consecutive vnodes."""
 _TAKERS_TRIED = 8
-"""The maximum number of receiving nodes to try for each vnode, in search of a move
-without a clash."""
+"""The maximum number of nodes to try when looking for one that can take a vnode without a replica
+clash."""
 
 
 def rearrange(
@@ -89,7 +89,7 @@ def rearrange(
 
 
 def _give_last_vnodes(change: Rebalance) -> None:
-    """Move the surplus from the end of each node's vnodes, in consecutive blocks."""
+    """Give away each node's highest-numbered vnodes, so that they move in consecutive blocks."""
     give = change.removed | change.give
     given: list[int] = []
     for slot, start, end in reversed(runs(change.state.owners)):

@@ -25,8 +25,8 @@ replicas in the same zone), which cost 1 each."""
 def chromatic(size: int, replicas: int) -> int:
     """Return the minimum number of equally loaded nodes that a ring needs to avoid replica clashes.
 
-    To avoid a clash, a node can own at most one in every ``replicas`` consecutive vnodes.  In graph
-    terms, the result is the chromatic number of a power of a cycle.
+    A node's vnodes must be at least ``replicas`` positions apart, so it can own at most ``size //
+    replicas`` of them.
     """
     return -(-size // (size // replicas))
 

@@ -83,13 +83,12 @@ def bounds(size: int, nodes: Sequence[NodeShare]) -> list[tuple[int, int]]:
 
 
 def targets(size: int, nodes: Sequence[NodeShare], loads: Mapping[int, int]) -> dict[int, int]:
-    """Return each slot's target number of vnodes, chosen so that as few vnodes as possible move.
+    """Return each node's target number of vnodes, by slot, so that as few as possible move.
 
-    ``loads`` maps each slot to its current number of vnodes.  Each load is first clamped to the
-    node's bounds.  If the total then exceeds the ring's size, some nodes are rounded down.  If the
-    total falls short, some nodes are rounded up.  This rounding affects only vnodes that have to
-    move anyway, so no other valid targets need fewer moves.  Ties favour the nodes that were added
-    first.
+    ``loads`` has each node's current number of vnodes.  A node's target is its exact share, rounded
+    up or down, whichever is closer to its current number.  Some targets are then rounded the other
+    way, until they add up to the ring's size.  That affects only vnodes that have to move anyway,
+    so the result is optimal.  Ties favour the nodes that were added first.
     """
     limits = bounds(size, nodes)
     wanted = [

@@ -56,7 +56,8 @@ def rebalance_few_nodes(change: Rebalance) -> None:
                 kept = homes.get(giver, -1)
                 others = [number for number in homes.values() if number not in (own, kept)]
                 share = min(change.need[slot], -(-given * part // whole))
-                # Take from the receiver's home class first, and from the giver's home class last.
+                # Each node should end up with its own home class of vnodes.  So take vnodes of the
+                # receiver's class first, and those of the giver's class last.
                 vnodes = _choose(members, giver, ([own], shared, others, [kept]), share)
                 for vnode in vnodes:
                     change.move(vnode, slot)

@@ -68,9 +68,9 @@ class Keys:
 
 
 def group(number: int, count: int) -> str:
-    """Return the leading hash bits that the keys of all items in partition ``number`` share.
+    """Return the bit string that starts the key path of every item in partition ``number``.
 
-    Unless ``count`` is a power of two, items of other partitions begin with these bits too.
+    If ``count`` is not a power of two, some items of other partitions have this prefix too.
     """
     return _bits(number)[: math.gcd(count, COUNT_MAX).bit_length() - 1]
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 ACTIVE_BEAT = "active-beat"
-"""The name suffix of a schedule that only the active beat process runs.
+"""The name suffix of the heartbeat schedule of the ``uring.database`` scheduler.
 
-It is used by ``uring.database``.
+Only the active Celery beat process runs this schedule, so it is overdue if no beat is active.
 """
 DELAYED_TASKS = "delayed-tasks"
 """The name suffix of the timer set that ``send_later`` uses."""
@@ -17,5 +17,5 @@ UNRECORDED = "schedules/beats/unrecorded/"
 
 
 def delayed_tasks(prefix: str) -> str:
-    """Return the timer set's name for ``prefix``.  Set names cannot contain slashes."""
+    """Return the name of an application's timer set, with the slashes in ``prefix`` replaced."""
     return prefix.replace("/", ".") + DELAYED_TASKS

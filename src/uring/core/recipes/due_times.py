@@ -99,13 +99,12 @@ def _cron_after(cron: str, zone: str, time: int) -> int:
     local = find_zone(zone)
     due = _first_match(cron, local, time)
     if any(field.startswith("*") for field in cron.split()[-5:-3]):
-        # If a clock change skips midnight, cronsim wrongly matches the first time of that day as if
-        # it were midnight.  Detect such a false match by repeating the search with a fixed UTC
-        # offset, and move on to the next match.
+        # Work around a cronsim bug: if daylight saving time skips midnight, it treats the day's
+        # first time as midnight.  Skip any match that does not also match with a fixed UTC offset.
         while _first_match(cron, _offset(local, due), due - 1) != due:
             due = _first_match(cron, local, due)
-        # cronsim advances by whole hours, so it misses matches after a half-hour clock change.
-        # Look for earlier matches with the fixed offsets from before and after the change.
+        # Another cronsim bug: it advances by whole hours, so it misses matches after a half-hour
+        # clock change.  If the UTC offset changed, search again with each of the two offsets.
         offsets = {_offset(local, time), _offset(local, due)}
         for offset in offsets if len(offsets) > 1 else ():
             match = time
@@ -134,7 +133,7 @@ def _offset(zone: tzinfo, time: float) -> timezone:
     return timezone(datetime.fromtimestamp(time, zone).utcoffset() or timedelta())
 
 
-@lru_cache(maxsize=1024)  # a lookup of a missing zone searches several directories
+@lru_cache(maxsize=1024)  # cached, because looking up an unknown zone searches several directories
 def is_known_zone(name: str) -> bool:
     try:
         find_zone(name)

@@ -54,9 +54,9 @@ def is_keeper_key(key: bytes) -> bool:
 def is_run_key(key: bytes) -> bool:
     """Return whether a key represents the current run of a schedule.
 
-    Other keys of jobs need no such function.  The keys of schedule workers and timer workers have
-    the format of lock keys, as do those of group members.  A timer's claim (the record of a running
-    attempt) counts as data, because without it the timer would never run again.
+    There is no equivalent for timers.  A timer's claim (the record of a running attempt) counts as
+    data, because without it the timer would never run again.  The keys of job workers and group
+    members look like lock keys, so :func:`is_lock_key` recognizes them.
     """
     return key.startswith(RUN.encode())
 

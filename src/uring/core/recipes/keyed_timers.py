@@ -58,7 +58,7 @@ class KeyedIndex:
         return f"{self.due}{_escape(concurrency_key)}/"
 
     def due_before(self, concurrency_key: str, time: int) -> str:
-        """Return the range end that selects a concurrency key's timers due before ``time``."""
+        """Return the index key that ends a scan of a concurrency key's timers at ``time``."""
         return f"{self.due_of(concurrency_key)}{time:0{TIME_DIGITS}}"
 
     def due_end(self, concurrency_key: str) -> str:

@@ -25,9 +25,8 @@ SUFFIX_LENGTH = len("/") + DIGITS
 GROUPS_PREFIX = "groups/"
 """The key prefix of groups.
 
-A group's members are stored like the waiters of a lock named ``groups/NAME``, although nobody waits
-for that lock.  Because the keys look like lock keys, export, copy and restore recognize that they
-represent processes.
+A group's members are stored in the same format as the waiters of a lock named ``groups/NAME``.
+Export, copy and restore therefore treat them like lock keys: as running processes, not as data.
 """
 NAME_RULE = "a name has printable characters, and does not end with /"
 
@@ -97,10 +96,10 @@ def is_in_queue(name: bytes, key: bytes, lease: int) -> bool:
 
 
 def resembles_lock_key(key: bytes, has_value: bool) -> bool:
-    """Guess whether a key belonged to a lock when the key's lease is unknown.
+    """Guess whether a key belonged to a lock, for callers that do not know the key's lease.
 
-    A key with a short suffix, such as ``session/12``, is assumed to be data unless its value is
-    empty. etcd's lock keys have such short suffixes and empty values.
+    uring's lock keys end in 16 hexadecimal digits.  etcd's lock keys can have fewer digits, like
+    the ordinary key ``session/12``, so such a key counts as a lock only if its value is empty.
     """
     return _has_all_digits(key) or (not has_value and split_key(key) is not None)
 
@@ -131,7 +130,10 @@ def split_limit(value: bytes) -> tuple[float, bytes]:
 
 
 def count_holders(limits: Iterable[float]) -> int:
-    """Return how many keys at the front of a queue hold the lock, given each key's limit."""
+    """Return how many keys at the front of a lock's queue hold the lock.
+
+    ``limits`` has the maximum number of holders that each key accepts, in queue order.
+    """
     holders = 0
     strictest = math.inf
     for limit in limits:

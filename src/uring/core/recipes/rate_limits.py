@@ -1,14 +1,13 @@
 """The state and rules of a rate limit, based on the generic cell rate algorithm (GCRA).
 
 Times are in seconds since the Unix epoch.  A *slot* is the time at which a call is allowed to
-happen.
+happen.  A slot can be reserved only a short time in advance (the *horizon*), so a process that dies
+wastes few slots.
 
-The stored ``busy_until`` is relative to the key's version, so rewriting the same value reserves one
-more call.  While a limit is busy, such writes do not conflict with each other, whereas
-compare-and-swap would allow only one reservation per round trip.
-
-A slot can be reserved only shortly before its time (the *horizon*), so a process that dies wastes
-few slots.
+The actual ``busy_until`` is the stored one plus ``interval`` times the key's version.  Every write
+increments the version, so a process can reserve one call by writing the same value again.  Such
+writes do not conflict with each other, whereas compare-and-swap would allow only one reservation
+per round trip on a busy limit.
 """
 
 from __future__ import annotations
@@ -21,13 +20,14 @@ from uring.core.recipes.stored_json import Stored
 
 PREFIX = "rate-limits/"
 SKEW_SECONDS_MAX = 3.0
-"""If a state's write time is more than this far in the future, its writer's clock was wrong."""
+"""The tolerated clock skew.  A state that was written further in the future than this is assumed to
+come from a process with a wrong clock."""
 ROUNDING_SECONDS = 2e-6
 VERSION_MAX = 1 << 31
-"""From this key version on, ``busy_until`` is stored as an absolute time.
+"""The key version from which ``busy_until`` is stored as an absolute time.
 
-Normally it is stored relative to the key's version.  That would break at twice this number, where a
-key's version stops increasing.
+Normally the stored value is an offset that relies on each write incrementing the key's version.
+Versions stop increasing at about 2**32, so the limit switches to absolute times well before that.
 """
 HORIZON_SECONDS_MAX = 0.5
 """How far in advance a caller can reserve a slot (the time at which its call is allowed)."""
@@ -51,7 +51,7 @@ class Call(NamedTuple):
 
     @property
     def seconds(self) -> float:
-        """The call's cost in seconds: how long the limit takes to regain the capacity it uses."""
+        """The time that the limit needs to regain the capacity that this call uses."""
         return self.cost * self.interval
 
 
@@ -65,9 +65,9 @@ class Postponed(Stored, frozen=True):
 
     until: float
     wait: float
-    """How many seconds the jobs are willing to wait for a slot.
+    """How many seconds the postponed jobs are willing to wait for a slot.
 
-    Only callers that are willing to wait longer than this yield to the jobs.
+    A caller has to leave slots to these jobs only if its own maximum wait is longer.
     """
     turn: float
 
@@ -84,12 +84,13 @@ class Postponed(Stored, frozen=True):
 class State(Stored, frozen=True):
     written: float = 0
     busy_until: float = 0
-    """The time at which all granted calls have been paid for: GCRA's theoretical arrival time."""
+    """The time until which the granted calls use up the rate (GCRA's theoretical arrival time)."""
     paused_until: float = 0
     queue_end: float = 0
     """The retry time to give to the next job that the limit rejects."""
     interval: float = 0
-    """The cost of one call, in seconds.  Each write of the key adds it to ``busy_until``."""
+    """The seconds that one call adds to ``busy_until``.  :meth:`at_version` counts each write of
+    the key as one call."""
     postponed: Postponed | None = None
     has_horizon: bool = False
     """False if the state was written by release 0.5, which reserves slots arbitrarily far ahead."""
@@ -150,8 +151,8 @@ class State(Stored, frozen=True):
         calls would starve expensive ones.
         """
         if not self.has_horizon and now - waiting_since > call.interval:
-            # Reserve immediately.  Callers of release 0.5 reserve arbitrarily far ahead, and would
-            # otherwise take every slot.
+            # A process of release 0.5 is using this limit.  It reserves slots arbitrarily far
+            # ahead, so it would take them all unless this caller also reserves immediately.
             return now
         slot = self.slot(now, call._replace(cost=1))
         waited = max(0.0, slot - waiting_since)
@@ -161,8 +162,9 @@ class State(Stored, frozen=True):
     def refund(self, now: float, call: Call, slot: float) -> Self:
         """Return the state after cancelling an unused reservation for the time ``slot``.
 
-        The refund may be partial.  Reservations that were made afterwards keep their times, so only
-        the part of the call's cost that extends past the last of them is refunded.
+        The call occupied the period from ``slot`` to ``slot + call.seconds``.  Later reservations
+        cannot be moved up, so only the part of that period after the latest reservation is
+        refunded.
         """
         # Refund nothing if the rate has changed, because at_rate() may have rescaled this call's
         # cost.
@@ -173,10 +175,10 @@ class State(Stored, frozen=True):
         return replace(self, busy_until=self.busy_until - unused) if unused > 0 else self
 
     def at_rate(self, now: float, interval: float) -> Self:
-        """If the limit has been raised, rescale the outstanding cost to the shorter ``interval``.
+        """If the rate has been raised, shorten ``busy_until`` to match the new ``interval``.
 
-        The next ``HORIZON_SECONDS_MAX`` are not rescaled, because callers may already have reserved
-        slots in that time.
+        The first ``HORIZON_SECONDS_MAX`` of the busy period stay as they are, because callers may
+        already have reserved slots in that time.
         """
         fixed = max(now, self.paused_until) + HORIZON_SECONDS_MAX
         if interval >= self.interval or self.busy_until <= fixed:
@@ -201,8 +203,8 @@ class State(Stored, frozen=True):
         """
         latest = max(now, self.paused_until) + POSTPONE_SECONDS
         others = self.postponed if self.postponed and self.postponed.until > now else None
-        # If no job was rejected recently, the jobs that were told to retry much later may have been
-        # cancelled.  In that case, cap ``queue_end`` so that this job does not wait behind them.
+        # ``queue_end`` may be far in the future because of jobs that have since been cancelled.  If
+        # no job was rejected recently, cap it, so that this job does not wait behind them.
         queue_end = self.queue_end if others else min(self.queue_end, latest)
         time = max(queue_end, min(slot, latest))
         spacing = min(cost, max(latest - time, POSTPONE_SPACING_SECONDS))

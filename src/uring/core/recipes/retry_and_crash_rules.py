@@ -33,7 +33,8 @@ The final attempt is the last one that ``max_attempts`` allows.  In isolation, t
 other job at the same time.
 """
 ISOLATION_MS = 60_000
-"""The initial time that other jobs wait for an isolated attempt.  It doubles with each crash."""
+"""The maximum time for which an attempt that runs in isolation keeps other jobs from starting.  The
+time doubles with each further crash."""
 ISOLATION_MS_MAX = 3_600_000
 
 INTERRUPTION = "interrupted: "
@@ -62,7 +63,7 @@ def crash_pause(crashes: int) -> int:
 
 
 def isolation_time(crashes: int) -> int:
-    """Return how many milliseconds a final attempt may run in isolation after ``crashes``."""
+    """Return how many milliseconds a job's final attempt may keep other jobs from starting."""
     return _doubled(ISOLATION_MS, crashes - ISOLATED_CRASHES, ISOLATION_MS_MAX)
 
 

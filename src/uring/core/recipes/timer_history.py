@@ -51,8 +51,8 @@ class Event(Stored, frozen=True):
     is_skipped: bool = False
     """Whether the run was skipped.
 
-    It is not stored as ``outcome="skipped"``, because release 0.5.1 cannot read a history that
-    contains an unknown outcome.
+    This is a separate flag rather than a value of ``outcome``, because release 0.5.1 cannot read a
+    history that contains an unknown outcome.
     """
 
     @property

@@ -19,10 +19,10 @@ BACKLOGS_SHOWN = 5
 class PublishedLimits:
     """The limits that a timer set's workers have published, and the concurrency slots in use.
 
-    This is used to tell whether a due timer is held back by a limit.  A worker with spare capacity
-    starts every due timer that its limits allow, so if such a worker exists, a limit must be the
-    reason.  Checking only for free slots would be unreliable, because even a busy concurrency key
-    has a free slot for a moment after each run.
+    These facts show why a due timer has not started.  If a worker has spare capacity and still does
+    not start the timer, one of that worker's limits must be holding it back.  Free concurrency
+    slots alone prove nothing, because even a busy concurrency key has a free slot for a moment
+    after each run.
     """
 
     runs_keyed: bool

@@ -38,7 +38,8 @@ class Entry(Stored, frozen=True):
     id: str
     crashes: int = 0
     zone: str | None = None
-    """The time zone, or None for UTC.  Workers that do not know the zone skip the timer."""
+    """The timer's time zone, or None for UTC.  A worker skips the timer if this zone is missing
+    from its time zone database."""
 
 
 class Failure(Stored, frozen=True):
@@ -48,7 +49,8 @@ class Failure(Stored, frozen=True):
     crashes: int = 0
     failed: bool = False
     moved_on: bool = False
-    """Whether a recurring timer has advanced past the failed run.  Releases before 0.6 omit it."""
+    """Whether a recurring timer has gone on to its next due time since the failed run.  Releases
+    before 0.6 do not store this field."""
 
 
 class ClaimInfo(Stored, frozen=True):
@@ -64,7 +66,7 @@ class ClaimInfo(Stored, frozen=True):
     is_alone: bool = False
     """Whether the process is running no other job, so that a crash can be blamed on this one.
 
-    It is set only if a crash of this attempt could cause the run to be given up.
+    The worker sets this flag only if one more crash would make uring give up on the run.
     """
     merges: bool = False
     """Whether the worker preserves changes that others make to the timer during the run.
@@ -73,9 +75,10 @@ class ClaimInfo(Stored, frozen=True):
     """
     concurrency_key: str | None = None
     slot: int = 0
-    """The concurrency slot that the run occupies under this claim's ``concurrency_key``.
+    """The number of the concurrency slot that the run occupies.
 
-    The claim has its own copy of that key, because the timer's key can change during the run.
+    The slot belongs to the ``concurrency_key`` above.  That key is copied into the claim because
+    the timer's own concurrency key can change during the run.
     """
 
 
@@ -84,7 +87,7 @@ class WorkerInfo(Stored, frozen=True):
 
     process: str
     clock_ahead: int = 0
-    """How many seconds the worker's clock is ahead of the cluster's; 0 if within tolerance."""
+    """The worker's clock minus the cluster's clock, in seconds; 0 if the skew is negligible."""
     per_key: int | None = None
     has_rate_limit: bool = False
     runs_keyed: bool = False
@@ -129,8 +132,8 @@ class Record(Stored, frozen=True):
     is_padded: bool = False
     """Whether ``attempts`` is stored as 1 although it is really 0.
 
-    This protects a postponed run from workers of release 0.4.  If they saw 0 attempts, they would
-    advance ``due`` and skip the run.
+    This happens when a run's first attempt is postponed.  If a worker of release 0.4 saw 0
+    attempts, it would treat the run as missed, and skip ahead to a later due time.
     """
     failed_due: int | None = None
     """The due time of a recurring timer's last run, if that run was given up."""
@@ -194,7 +197,8 @@ class Record(Stored, frozen=True):
         """Start an attempt at ``now``.  Raises InvalidValue if no next due time can be computed."""
         due = self.due
         if self.is_recurring:
-            self.timetable.after(due)  # fail now rather than after the job has run
+            # Raises if there is no next due time; find that out before the job runs.
+            self.timetable.after(due)
             if self.missed == "last" and not self.attempts:
                 due = latest_due(self.timetable.after, due, now)
         return replace(self, due=due, attempts=self.past_attempts + 1, is_padded=False)
@@ -234,9 +238,9 @@ class Record(Stored, frozen=True):
             return self.retry(now)
         if self.start <= now:
             return self
-        # After an extra run, the timer continues with the first due time after ``now``.  If this
-        # machine's clock is behind, that could be a due time that has already run.  So add an extra
-        # run only if the timer would continue with ``due``.
+        # An extra run is added by setting ``due`` to ``now``.  Do that only if the first due time
+        # from ``now`` on is still the current ``due``.  If this machine's clock is behind, it may
+        # be an earlier due time, which would then run a second time.
         if self.is_recurring and not self.attempts and self.timetable.after(now - 1) == self.due:
             return replace(self, due=now, start=now)
         return replace(self, start=now)
@@ -265,8 +269,8 @@ class Record(Stored, frozen=True):
         if not self.is_recurring:
             return replace(self, failed=True)
         due = self.timetable.after(self.due)
-        # Never start before ``now``, so that a timer that is catching up on missed runs queues
-        # behind the timers that are already due.
+        # If the timer is catching up on missed runs, ``due`` is in the past.  Use ``now`` as its
+        # start time then, so that it does not jump ahead of other timers that are waiting.
         start = self._after_pause(max(due, now), now)
         failed_due = None if self.error is None else self.due
         fresh = replace(self, attempts=0, failures=0, uncounted=0, snoozes=0)

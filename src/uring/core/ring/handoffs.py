@@ -17,8 +17,8 @@ MOVED_MAX = 1000
 """Each handoff writes a ``moved/VNODE`` key.  Once there are more of these keys than this, they are
 merged into the ``owner/CHUNK`` keys."""
 ABANDON = "abandon "
-"""The start of the label for a transaction that abandons a dead node's handoffs.  The rest of the
-label is the node's name."""
+"""The transaction that abandons a dead node's handoffs is labelled with this prefix, followed by
+the node's name."""
 
 
 def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn:
@@ -34,9 +34,9 @@ def join(ring: Ring, node: NewNode, worker: RingWorker, add: bool = True) -> Txn
     if present is not None and present.is_worker:
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), (put,))
     if present is None and not add and node.name not in ring.definition.taken_over:
-        # Store the unchanged definition, so that its revision changes and concurrent plans fail.  A
-        # plan that adds this node must be recomputed, because the node has gained a process and
-        # must be added as a worker.
+        # Rewrite the definition unchanged, which bumps its revision and makes concurrent plans
+        # fail.  Otherwise such a plan could add this node as a plain node, although it now has a
+        # process and must be a worker.
         puts = (ring.put_definition(ring.definition), put)
         return Txn((ring.is_unchanged(), ring.is_worker(node.name)), puts)
     change = RingChange(add=(node,)) if present is None else RingChange(workers=(node.name,))
@@ -84,8 +84,8 @@ def abandon(ring: Ring, name: str) -> tuple[Txn, int]:
     owners = ring.owners[:]
     for vnode in given:
         owners[vnode] = ring.targets[vnode]
-    # Store the unchanged definition, so that its revision changes and concurrent plans fail.
-    # Otherwise a plan might remove a node without knowing that the node receives vnodes here.
+    # Rewrite the definition unchanged, which bumps its revision and makes concurrent plans fail.
+    # Otherwise a plan might remove a node without knowing that it just received vnodes.
     txn = plans.store_owners(ring, owners, (ring.put_definition(ring.definition),))
     txn = Txn((*txn.compares, ring.is_worker(name)), txn.then, label=ABANDON + name)
     return txn, len(given)

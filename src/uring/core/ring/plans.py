@@ -203,8 +203,8 @@ def _nodes_after(ring: Ring, change: RingChange) -> tuple[Node, ...]:
     returning = {node.name: node for node in ring.definition.leaving}
     free = (slot for slot in count() if slot not in ring.names)
     for new in change.add:
-        # A removed worker that is added again may still own vnodes, so it keeps its slot and
-        # remains a worker.
+        # A worker that was removed may still be handing off its vnodes.  If it is added again, it
+        # keeps its old slot (its index in the array of owners) and remains a worker.
         if new.name in returning:
             node = replace(returning[new.name], weight=new.weight, zone=new.zone)
         else:
@@ -217,10 +217,10 @@ def _nodes_after(ring: Ring, change: RingChange) -> tuple[Node, ...]:
 
 
 def _leaving_after(ring: Ring, nodes: tuple[Node, ...]) -> tuple[Node, ...]:
-    """Return the removed workers that the ring must remember, because they may own vnodes.
+    """Return the removed workers that must stay on record, because they may still own vnodes.
 
-    That includes a worker that is only the target of a vnode, because the handoff could finish
-    before the plan is committed.
+    A worker that owns nothing but is due to receive a vnode is included, because that handoff could
+    finish before the plan is committed.
     """
     staying = {node.slot for node in nodes}
     candidates = [

@@ -20,7 +20,7 @@ from uring.errors import Conflict, NotFound, Overloaded, UringError
 
 T = TypeVar("T")
 LARGE_BYTES = 1 << 14
-"""A ring of at least this size takes several milliseconds, so it is processed in a thread."""
+"""Decoding a ring of this many bytes takes several milliseconds, so it is done in a thread."""
 LARGE_VNODES = 1 << 14
 """A ring with at least this many vnodes is also processed in a thread."""
 DEFAULT = "mring"

@@ -16,8 +16,8 @@ from uring.core.ring.model import Ring, load
 from uring.core.ring.rings import DEFAULT, Rings
 
 CHECK_SECONDS = 1.0
-"""The interval between checks for dead workers.  A takeover requires two consecutive checks, so
-this interval gives a process time to restart without losing its vnodes."""
+"""The interval between checks for dead workers.  A worker loses its vnodes only if it is dead in
+two consecutive checks, so its process has at least this long to restart."""
 
 
 @define(eq=False)

@@ -48,15 +48,14 @@ SMALL_BATCH = 100
 exceeded.  A subscription with a larger batch falls behind, and later reads those events from the
 change history."""
 BYTES_PER_EVENT = 512
-"""When a batch is compared with LIVE_EVENTS and SMALL_BATCH, every this many bytes of values count
-as one extra event."""
+"""For the limits LIVE_EVENTS and SMALL_BATCH, this many bytes of values count as one event."""
 TURN_BYTES = 512 << 10
 """The number of bytes of change history that may be sent to lagging subscriptions in one reactor
 iteration.  Sending that much takes a few milliseconds."""
 VISIT_BYTES = 1000
-"""The fixed cost of serving one subscription, which counts against TURN_BYTES."""
+"""The overhead of serving one subscription, in bytes that are charged against TURN_BYTES."""
 SEARCH_BYTES = 100
-"""The fixed cost of searching one cached chunk of the change history, counted in the same way."""
+"""The overhead of searching one cached chunk of the history, also charged against TURN_BYTES."""
 CACHE_SECONDS = 10.0
 """How long a chunk of the change history stays cached after its last use."""
 
@@ -202,10 +201,10 @@ class Hub:
                 self._enqueue(subscription)
 
     def end(self, error: UringError, following: int | None = None, local: bool = False) -> None:
-        """End all subscriptions to keys with ``error``.
+        """End all watches on keys, and report ``error`` to their clients.
 
-        If ``local`` is true, also end the subscriptions to this node's local events.  ``following``
-        is the first revision that has not been sent to the live subscriptions.
+        If ``local`` is true, also end the watches on this node's local events.  ``following`` is
+        the first revision that has not been sent to the live subscriptions.
         """
         for subscription in list(self._all):
             if subscription.watch.prefix or local:
@@ -215,7 +214,7 @@ class Hub:
     def _may_send(self, following: int | None = None) -> bool:
         """Return whether this node may still send key changes to its clients.
 
-        If ``refusal`` returns an error instead, end all watches on keys with that error.
+        If it may not, also end all watches on keys, with the error that ``refusal`` returns.
         """
         problem = self.refusal()
         if problem is not None:
@@ -276,7 +275,7 @@ class Hub:
 
     def _send(self, subscription: Subscription, batch: Sequence[Notification], now: float) -> None:
         subscription.is_fresh = False
-        try:  # Inlined from _call(), which is too slow for this hot path.
+        try:  # This duplicates _call(), whose overhead is too high for this hot path.
             if subscription.sink.on_events(batch) is not False:
                 subscription.last_event_at = now
         except Exception:
@@ -418,10 +417,10 @@ class Hub:
             self._pieces.add(result, self.clock.seconds())
             self._send_piece(subscription, result)
         elif wanted <= floor:
-            # The wanted revision was not found.  If it is below the floor (the oldest readable
-            # revision), it was compacted during the read, which _advance() handles.  If it equals
-            # the floor, a recovery skipped ahead to that revision without making a change, so
-            # continue after it.
+            # The history has no record of the wanted revision.  If the revision is below the floor
+            # (the oldest readable one), it was compacted during the read, and _advance() deals with
+            # that.  If it is the floor itself, a recovery jumped to it without changing any key, so
+            # skip it.
             subscription.next += wanted == floor
         else:
             is_missing = True

@@ -35,8 +35,8 @@ class PrefixIndex:
     _counts: Counter[int] = field(factory=Counter, init=False)
     """The number of prefixes of each length."""
     _heads: Counter[bytes] = field(factory=Counter, init=False)
-    """The first ``_head_length`` bytes of every prefix.  One lookup in this counter rules out most
-    events that match no subscription."""
+    """The first ``_head_length`` bytes of every watched prefix.  An event whose key starts
+    differently matches no subscription, so one lookup rules out most irrelevant events."""
     _head_length: int = field(default=0, init=False)
     """The length of the shortest prefix that was added since the index was last empty."""
 

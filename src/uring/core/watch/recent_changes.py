@@ -19,8 +19,8 @@ TAIL_BYTES = 1 << 20
 RECORD_OVERHEAD = 200
 """The estimated memory overhead of a history record, in bytes."""
 PIECE_BYTES = 128 << 10
-"""The number of bytes of change history that a lagging subscription is sent at a time.  Sending
-that much takes about 2 ms."""
+"""The number of bytes of change history to send to a lagging subscription at a time.  Sending that
+much takes about 2 ms."""
 
 
 def notifications(events: Sequence[Event]) -> Iterator[Notification]:

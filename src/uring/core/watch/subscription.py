@@ -32,8 +32,7 @@ class Notification(Struct, eq=False):
     """The Change and FailedTxn objects.  For an event that is local to this node, the only item is
     a dictionary."""
     is_kept: bool = True
-    """Whether the events are stored in the change history, so that a client can resume
-    after them."""
+    """Whether the events are stored in the change history, from which a watch can be resumed."""
     texts: Sequence[bytes] = ()
     """A cache of the events as JSON, so that the API encodes them only once for all clients."""
     encoded: dict[object, Any] = {}
@@ -41,8 +40,8 @@ class Notification(Struct, eq=False):
     notification.  Subscriptions with the same prefix receive the same Notification objects, so they
     share the cache."""
     has_more: bool = False
-    """If True, this notification ends its batch, and more events of the same revision follow in the
-    next batch.  When a revision is split in this way, its batches contain no other revisions."""
+    """Whether this notification's revision continues in the next batch.  It is set only on the last
+    notification of a batch, and such a batch contains no other revisions."""
 
     @property
     def resume_point(self) -> int:
@@ -159,8 +158,8 @@ class Subscription:
     behind."""
     mode: Mode = Mode.BEHIND
     is_fresh: bool = True
-    """Whether nothing has been sent to the client yet.  If the next events have been compacted,
-    only such a subscription may be sent a snapshot instead."""
+    """Whether nothing has been sent to the client yet.  If the changes that a fresh subscription
+    needs have been compacted, it can get a snapshot instead.  Any other subscription is ended."""
     is_reading: bool = False
     """Whether a thread is currently reading history or a snapshot for this subscription."""
     is_queued: bool = False

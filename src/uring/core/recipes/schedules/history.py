@@ -33,6 +33,7 @@ def past_attempts(state: State, history: Sequence[str | bytes | None]) -> list[P
     if current is None or len(attempts) < HISTORY_LENGTH:
         return attempts
     is_over = (attempts[0].due, attempts[0].attempt) == (current.due, current.attempt)
-    # A running attempt has not overwritten its slot in the ring buffer yet.  The first item is then
-    # really the oldest attempt, so drop it.
+    # The history is a full ring buffer, and an attempt is written to it only when it ends.  While
+    # the current attempt is running, its entry (the first) still holds the oldest attempt, so drop
+    # that entry.
     return attempts if is_over else attempts[1:]

@@ -10,7 +10,7 @@ WORKER = f"{LIVE}worker/"
 CRASHES = f"{LIVE}crashes/"
 HISTORY = "schedules/history/"
 REMOVED = "schedules/removed/"
-"""The prefix of the expiring keys that keep a schedule's state after no process runs it any more.
+"""The prefix under which a removed schedule's state is kept briefly, in case its process restarts.
 
 It is used only for schedules whose due times come from another scheduler, such as Celery beat.
 """

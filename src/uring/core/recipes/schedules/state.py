@@ -73,13 +73,14 @@ class State:
     current: Attempt | None = None
     """The latest attempt of the unfinished run: running, interrupted, or waiting for a retry."""
     is_early: bool = False
-    """Whether ``current`` was claimed ahead of time.  If so, its start time is its due time."""
+    """Whether ``current`` was claimed before it was due.  If so, ``current.started`` holds the due
+    time, not the time of the claim."""
     failures: int = 0
     """The number of failed attempts of the current run."""
     last: Attempt | None = None
     """The latest attempt that has returned or raised."""
     count: int = 0
-    """The total number of attempts started, which also selects the next history key."""
+    """The total number of attempts started.  The history is indexed by this counter."""
     external: bool = False
     """Whether another scheduler, such as Celery beat, computes ``next``.
 
@@ -141,9 +142,10 @@ class State:
 
     def with_timetable(self, timetable: Timetable, now: int) -> Self:
         """Switch to ``timetable`` after ``now``, keeping the earlier runs that are still due."""
-        if self.external:  # only the other scheduler can evaluate the old timetable
+        if self.external:  # we cannot compute the missed runs of another scheduler's timetable
             return evolve(self, timetable=timetable, next=timetable.after(now), external=False)
-        # Never go back in time, even if this process's clock is behind.
+        # If this process's clock is behind, ``now`` may precede a run or a timetable change that
+        # has already happened.  Never switch earlier than those.
         now = max(now, self.begun, *(end for _, end in self.former))
         if self.next > now:
             return evolve(self, timetable=timetable, next=timetable.after(now), former=())
@@ -212,7 +214,8 @@ class State:
     def postpone(self) -> Self:
         """Mark the current attempt to be started again later.
 
-        A worker that still runs uring 0.4 sees an interrupted attempt, and restarts it too.
+        A process of release 0.4 does not know ``is_snoozed``.  It treats the attempt as
+        interrupted, so it also starts the job again.
         """
         return evolve(self, is_early=False, is_snoozed=True)
 
@@ -242,7 +245,8 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     count: int
     """The value of ``State.count`` when this record was written.
 
-    If the two differ, the record is stale: a process of release 0.3 has run the job since.
+    If ``State.count`` has changed since, this record is stale: a process of release 0.3, which does
+    not update the record, has run the job.
     """
     crashes: int = 0
     """The number of consecutive crashes."""
@@ -252,7 +256,7 @@ class Crashes(msgspec.Struct, frozen=True, omit_defaults=True):
     is_alone: bool = False
     """Whether the process is running no other job, so that a crash can be blamed on this one.
 
-    It is set only if a crash of this attempt could cause the run to be given up.
+    The process sets this flag only if one more crash would make uring give up on the run.
     """
 
     @classmethod
@@ -280,7 +284,7 @@ class WorkerInfo(msgspec.Struct, omit_defaults=True):
     process: str
     schedules: dict[str, Offer]
     clock_ahead: int = 0
-    """How many seconds the process's clock is ahead of the cluster's; 0 if within tolerance."""
+    """The process's clock minus the cluster's clock, in seconds; 0 if the skew is negligible."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
@@ -298,10 +302,10 @@ def encode(value: State | Attempt | Crashes | WorkerInfo) -> str:
 
 
 def progress(key: str, value: str | bytes) -> tuple[int, ...] | None:
-    """Return a tuple that shows how far a schedule had advanced when ``value`` was written.
+    """Return a sortable tuple that shows how far a schedule had advanced in ``value``.
 
-    Return None unless ``key`` is a state key or a history key.  A value must never overwrite a
-    value with a greater tuple, or finished runs would be executed again.
+    An import compares these tuples, so that it never overwrites a newer value with an older one,
+    which would repeat finished runs.  Return None unless ``key`` is a state key or a history key.
     """
     if key.startswith(HISTORY) and (attempt := decode(Attempt, value)):
         return (attempt.started,)
