@@ -98,8 +98,8 @@ class Cluster:
     def catch_up(self) -> Deferred[None]:
         """Refresh the revision and the access tokens with a linearizable read.
 
-        Callers that arrive while a read is in flight wait for the next read, which they share.  The
-        read in flight could miss a token change that happened before their call.
+        A read that is already in flight could miss a token change made just before this call.  The
+        caller therefore waits for the next read, which all waiting callers share.
         """
         waiter: Deferred[None] = Deferred()
         self._waiting.append(waiter)
@@ -114,8 +114,8 @@ class Cluster:
                 waiting, self._waiting = self._waiting, []
                 try:
                     await self.read_tokens()
-                # If the read fails, also fail the callers that are waiting for the next read.
-                # Otherwise they would wait just as long again, probably for the same error.
+                # Fail the callers of this read, and also those that are queued for the next read.
+                # That read would probably take just as long and fail in the same way.
                 except UringError as error:
                     waiting = waiting + self._waiting
                     self._waiting = []
@@ -150,8 +150,8 @@ class Cluster:
                 self.tokens_valid_at = 0
         self.load_tokens(found.kvs, self.note(found))
         if not is_stale:
-            # Set this flag only after loading the tokens, because it lets requests be checked
-            # against them.
+            # Set this only after loading the tokens, because requests are authorized against the
+            # tokens as soon as it is True.
             self.access.is_current = True
         return found.header
 

@@ -101,9 +101,9 @@ class WithoutMembers:
         return fail(not_supported("there is no disk to measure"))
 
     def stamp(self) -> None:
-        """Return None, because etcd cannot count requests as idempotency stamps require.
+        """Return None: idempotency stamps need a request counter, which etcd does not provide.
 
-        Idempotency keys expire after a fixed time instead (see idempotency.py).
+        With etcd, idempotency keys expire after a fixed time instead (see idempotency.py).
         """
 
     def is_finished(self, call: Call) -> bool:
@@ -186,9 +186,7 @@ class EtcdEngine(WithoutMembers):
         await self.channel.close()
 
     def _tick(self) -> None:
-        """Refresh the access tokens, which also checks that etcd is reachable, and tick the
-        watches.
-        """
+        """Tick the watches, and refresh the access tokens, which also tests the connection."""
         self._ticking = self.runtime.call_later(TICK_SECONDS, self._tick)
         self.access.is_current = self.is_current()
         self.catch_up().addErrback(_ignore)
@@ -324,7 +322,8 @@ class EtcdEngine(WithoutMembers):
             return (await self._try(self._apply(batch[0], permit.of(batch), bool(earlier))),)
         try:
             return await self._writes.apply(batch, permit.of(batch))
-        # The problem may affect only one command, so retry the commands individually below.
+        # The batch was refused, or partly applied before.  Only one command may be the cause, so
+        # retry the commands individually below.
         except (Refusal, Repeated) as problem:
             is_in_doubt = isinstance(problem, Repeated)
         except Exception as problem:
@@ -349,8 +348,8 @@ class EtcdEngine(WithoutMembers):
         if isinstance(command, KeepAlive):
             return await self._leases.keep_alive(command.lease)
         if isinstance(command, Revoke):
-            # Reload the access tokens before checking permissions.  A transaction can be made
-            # conditional on unchanged tokens, but etcd cannot do that for a lease revocation.
+            # Unlike a transaction, a lease revocation cannot be made conditional on the access
+            # tokens being unchanged.  So reload the tokens just before checking permissions.
             if not has_read_tokens:
                 await self.catch_up()
             if isinstance(command, RevokeWithin):
@@ -456,10 +455,10 @@ def _is_present_range(query: Query) -> bool:
 
 
 def _only_check(command: Command) -> Compare | None:
-    """If ``command`` does nothing when its only comparison holds, return that comparison.
+    """Return the comparison of a transaction that has one comparison and an empty ``then`` branch.
 
-    Unlock uses such a transaction.  The caller can first evaluate the comparison with a read, and
-    skip the write if it holds.  Return None for any other command.
+    Return None for any other command.  Unlock uses such a transaction.  It writes nothing if the
+    comparison holds, so the caller can test the comparison with a read, and skip the write.
     """
     match command:
         case Txn((Compare(_, "create", "=", _, b"") as compare,), ()):

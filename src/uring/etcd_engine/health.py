@@ -66,9 +66,7 @@ class Health:
 
     @property
     def crashes_on_cancel(self) -> bool:
-        """Whether the member in use may run etcd 3.5.0-3.5.4, which can crash on a
-        cancelled read.
-        """
+        """Whether the member in use may be etcd 3.5.0-3.5.4, which a cancelled read can crash."""
         version = self.members[self._channel.endpoint].version
         return version is None or _CRASHES_ON_CANCEL.match(version) is not None
 
@@ -83,7 +81,7 @@ class Health:
                 task.cancel()
 
     async def refresh_present(self) -> None:
-        """Refresh the status of only the member that this process uses, without its metrics."""
+        """Refresh the status, but not the metrics, of the etcd member that is currently in use."""
         await self._ask(self.members[self._channel.endpoint])
 
     async def refuse_if_full(self) -> None:
@@ -160,7 +158,7 @@ class Health:
     def faults(self, can_serve: bool) -> dict[str, str]:
         """Return a description of each of etcd's faults, by fault code.
 
-        Only the code "leader" means that etcd is down.
+        The code "leader" means that etcd is down.  The other codes do not.
         """
         faults = {}
         members = self.members.values()

@@ -141,8 +141,9 @@ class MarkerLeases:
             await self._channel.call(methods.GRANT, request, repeatable=True)
         except Refusal as refusal:
             if not refusal.says(errors.LEASE_EXISTS):
-                # Raise a new Refusal without ``is_repeated``.  That flag would suggest that the
-                # caller's write may have been applied, but only the grant was sent.
+                # Replace the Refusal with one whose ``is_repeated`` is False.  The caller would
+                # take that flag to mean that its own write may have been applied, but that write
+                # has not been sent yet.
                 raise Refusal(str(refusal)) from None
         except OutcomeUnknown as error:
             raise Unavailable(f"etcd has not granted a lease in time: {error}") from None

@@ -128,8 +128,8 @@ class Keepers:
         take_over = TakeOver(self._engine, self.leadership.is_leader)
         while True:
             await deferLater(self._clock, CHECK_SECONDS)
-            # Await a separate Deferred, so that stop() can cancel this loop.  The Deferred that
-            # check() returns would swallow the cancellation.
+            # Do not await check()'s Deferred directly: it would swallow a cancellation, so stop()
+            # could not end this loop.
             checked: Deferred[None] = Deferred()
             take_over.check().chainDeferred(checked)
             await checked

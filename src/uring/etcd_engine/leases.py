@@ -87,8 +87,8 @@ class Leases:
         To rule that out, each renewal is followed by a linearizable read, which must report the
         same term.
 
-        A lagging leader may not know a new lease yet.  The read makes that leader apply the grant,
-        so a lease is reported as missing only if a second attempt also fails to find it.
+        If the lease is not found, the renewal is retried once, because a lagging leader may not
+        have applied a recent grant yet.  The linearizable read in between makes it catch up.
         """
         ttl_ms = self._known.get(lease) or (await self.read(lease))[0].ttl_ms
         cluster = self._cluster

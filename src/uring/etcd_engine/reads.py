@@ -27,7 +27,8 @@ PAGED_ATTEMPTS = 5
 An attempt fails if etcd compacts the revision being read between two pages.
 """
 _THROUGH_THE_LOG = (DeleteRange(AUTH + b"\0"),)
-"""A no-op delete of a key that never exists.  Adding it makes etcd treat a read as a write."""
+"""A delete of a key that never exists.  It changes nothing, but makes etcd handle a read-only
+transaction as a write (see ``Reads._harmless``)."""
 
 
 @define(eq=False)
@@ -109,21 +110,19 @@ class Reads:
         return replace(request, failure=request.failure + write)
 
     async def holds(self, compare: Compare, permit: Permit) -> TxnResult | None:
-        """Evaluate ``compare``, which tests a key's create revision, with a read instead of a
-        write.
+        """Evaluate a comparison of a key's create revision by reading the key.
 
-        If the comparison holds, return a successful transaction result without operations.
-        Otherwise return None.
+        If the comparison holds, return the result of a successful, empty transaction.  Otherwise
+        return None.
         """
         found = await self._part(Range(compare.key, keys_only=True), permit)
         created = found.items[0].create_revision if found.items else 0
         return TxnResult(found.revision, True, ()) if created == compare.operand else None
 
     async def _check(self, permit: Permit | None, revision: int) -> None:
-        """Check a read's permissions against access tokens that are at least as new as
-        ``revision``.
+        """Raise UringError if the access tokens forbid a read that was served at ``revision``.
 
-        Raise UringError if the tokens forbid the read.
+        The cached tokens are reloaded first if they may be older than ``revision``.
         """
         if permit is None or permit.check is None:
             return
@@ -146,8 +145,8 @@ PAGE_KEYS = 250
 PAGE_BYTES = 1 << 20
 """The target size of one response in a paged read, in bytes.
 
-A response with many large values would time out, but etcd can limit only the number of keys.  That
-number is therefore estimated from the sizes in the previous response.
+A very large response would time out.  etcd can limit a response only by its number of keys, so that
+limit is estimated from the size of the previous response.
 """
 
 ReadPart: TypeAlias = Callable[[Range], Awaitable[RangeResult]]
@@ -199,7 +198,7 @@ class _Page:
         start = self.query.key
         for item in items:
             if item.name < start:
-                continue  # The key is inside the folder that was just added.
+                continue  # Skip keys under a common prefix (a folder) that is already listed.
             self._left -= len(item.name) + len(item.record)
             if self.count and (self.count == self.query.limit or self._left < 0):
                 self.is_full = True

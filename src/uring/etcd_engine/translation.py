@@ -20,8 +20,8 @@ from uring.core.keyspace.records import CLIENT, SYSTEM, KeyValue, make_record
 _SPACES = {CLIENT: b"kv/", b"l": b"kv0", SYSTEM: b"system/", b"t": b"system0"}
 """Maps the first byte of a uring name to its key prefix in etcd.
 
-"l" and "t" are the bytes that follow CLIENT and SYSTEM.  They occur only in a range's exclusive
-end.
+A range over a whole namespace ends at the next higher byte: "l" for CLIENT, and "t" for SYSTEM.
+Those bytes map to the end of the etcd prefix ("0" is the byte after "/").
 """
 _RESULTS: dict[str, Any] = {"=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 _OPERANDS = {
@@ -41,7 +41,7 @@ class Translation:
     # -- names -----------------------------------------------------------------------------------
 
     def key(self, name: bytes) -> bytes:
-        """Return the etcd key for a uring name, which may also be the end of a range."""
+        """Return the etcd key for a uring name, or for the end of a range of names."""
         return self.prefix + _SPACES[name[:1]] + name[1:] if name else b""
 
     def name(self, key: bytes) -> bytes:

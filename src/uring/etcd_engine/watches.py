@@ -31,11 +31,11 @@ from uring.utils.runtime.base import Cancellable, Condition, Runtime, resolve
 PAUSE_SECONDS = 0.05
 PAUSE_SECONDS_MAX = 1.0
 PROGRESS_REPORTS = 3
-"""A progress notification is trusted only once this many have arrived with no event in between.
+"""How many progress notifications must arrive in a row before the first of them is trusted.
 
-Before 3.4.25 and 3.5.8, etcd responds to a progress request immediately, even if earlier events
-have not reached the stream yet.  Those events arrive within a tenth of a second.  Progress is
-requested only once per tick, so they have arrived by the time of the later notifications.
+Before 3.4.25 and 3.5.8, etcd can report progress up to a revision whose events it has not sent yet.
+Those events follow within a tenth of a second.  Progress is requested only once per tick, so they
+would arrive before the last notification in the row.
 """
 HOLDER_DELAY_SECONDS = 0.02
 """How long to delay a lock holder's watch on its own key before sending it to etcd, in seconds.
@@ -80,12 +80,12 @@ class EtcdWatch:
     _start: int = field(default=0, init=False)
     """The start revision that was sent to etcd for the current stream."""
     _first: int = field(default=0, init=False)
-    """The first revision to deliver to the client: ``_start``, or the revision after it."""
+    """The first revision to deliver.  The stream may start earlier (see ``_receive``)."""
     _reports: deque[int] = field(factory=lambda: deque(maxlen=PROGRESS_REPORTS), init=False)
     _may_ask: bool = field(default=False, init=False)
     """Whether etcd has confirmed the watch, so that progress can be requested."""
     _reached_at: float = field(init=False)
-    """The last time at which the watch was not waiting for etcd to reach its start revision."""
+    """If etcd has not reached the watch's start revision yet, when the wait for it began."""
 
     def __attrs_post_init__(self) -> None:
         self._readable = Condition(self._runtime)
@@ -207,15 +207,15 @@ class EtcdWatch:
         """Deliver changes to the client until the stream ends, then raise the reason."""
         cluster = self._cluster
         prefix = self.watch.prefix
-        # A watch without a prefix subscribes to the events of uring's Raft nodes.  With etcd there
-        # are no such nodes, so wait forever.
+        # A watch without a prefix asks only for the cluster events of uring's own Raft nodes.  With
+        # etcd there are no such events, so confirm the watch and then wait forever.
         if not prefix:
             self.subscription.next = cluster.header.revision + 1
             self._subscribed(cluster.header.revision)
             await Deferred()
-        # If the watch starts in the past, ask etcd for one extra, earlier revision.  Before 3.4.36
-        # and 3.5.18, etcd silently omits deletions from a watch that starts exactly at the
-        # compacted revision.  With the earlier start, etcd reports the compaction instead.
+        # Work around a bug in etcd before 3.4.36 and 3.5.18: a watch that starts exactly at the
+        # compacted revision silently misses deletions.  Start one revision earlier, so that etcd
+        # reports the compaction in that case.
         self._first = self._start = self.subscription.next
         if 1 < self._first <= cluster.header.revision:
             self._start -= 1
@@ -268,8 +268,8 @@ class EtcdWatch:
         if response.created:
             if 1 < self._first == self._start <= revision:
                 raise _Behind
-            # Use the newer revision, because this etcd member may lag behind what this process has
-            # already seen.
+            # The member that confirmed the watch may be lagging, so never use a revision below one
+            # that this process has already seen.
             revision = max(revision, known)
             self._first = subscription.next = self._first or revision + 1
             self._may_ask = True
@@ -287,8 +287,8 @@ class EtcdWatch:
         changes = [self._change(it) for it in events if it.kv and it.kv.mod_revision >= self._first]
         if not changes:
             return
-        # If these events are older than the watch's position, a premature progress notification has
-        # moved the watch past them.  Treat the events as missed, as after a compaction.
+        # etcd reported progress past these events before it sent them, so the watch has already
+        # moved on.  Tell the client that it has missed changes, as after a compaction.
         if changes[0].revision < subscription.next:
             raise _Compacted(subscription.next)
         if self.sink.on_events(list(notifications(changes))) is not False:
@@ -302,7 +302,8 @@ class EtcdWatch:
         item = event.kv or m.KeyValue()
         names = self._cluster.names
         is_creation = event.type == "PUT" and item.create_revision == item.mod_revision
-        # An update or deletion lacks its previous value only if etcd has just compacted that value.
+        # etcd includes the previous value in every update and deletion, unless that value has just
+        # been compacted.
         if event.prev_kv is None and not is_creation:
             raise _Compacted(item.mod_revision + 1)
         old = b"" if event.prev_kv is None else names.item(event.prev_kv).record

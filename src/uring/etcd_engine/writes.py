@@ -93,19 +93,20 @@ class Writes:
                 if refusal.says(errors.LEASE_NOT_FOUND) and await self._leases.drop_if_ended(lease):
                     continue
                 if refusal.says(errors.LEASE_NOT_FOUND, errors.KEY_NOT_FOUND):
-                    # This request has certainly not been applied before.  etcd reports these errors
-                    # only after the comparisons have passed, so no idempotency marker existed.
+                    # No earlier attempt was applied, so the refusal is final.  etcd reports these
+                    # errors only after the transaction's comparisons have passed, and one of them
+                    # checks that the idempotency marker does not exist.
                     raise
                 return await self._after_refusal(refusal, ops, markers)
 
     async def _after_refusal(
         self, refusal: Refusal, ops: Sequence[Op], markers: Sequence[Marker]
     ) -> Sequence[Any]:
-        """Find out from its idempotency marker whether a refused request was applied after all.
+        """Check whether a request that etcd has refused was applied nevertheless.
 
-        An earlier attempt may have applied the request.  etcd also applies the write that exceeds
-        its quota, although it reports an error for that write.  Return the request's result if the
-        marker exists, and otherwise raise an error.
+        That happens if an earlier attempt succeeded, or if this write exceeded etcd's quota: etcd
+        applies such a write, but reports an error.  If the request's idempotency marker exists,
+        return the request's result.  Otherwise raise an error.
         """
         if len(ops) > 1:
             raise Repeated
@@ -152,8 +153,9 @@ class Writes:
         if cluster.access.revision == checked_at and not _changes(txn, SYSTEM):
             cluster.tokens_valid_at = max(cluster.tokens_valid_at, revision)
         elif _changes(txn, AUTH):
-            # This write changed the access tokens, so reload them now.  Otherwise, right after the
-            # first token is created, a request that uses the token would be treated as having none.
+            # This write changed the access tokens, so reload them before responding.  Otherwise a
+            # client that has just created the first token could use it before this process knows
+            # that tokens exist.
             with suppress(UringError):
                 await cluster.catch_up()
         if is_nested:
@@ -164,8 +166,8 @@ class Writes:
     async def _send(self, request: m.TxnRequest, has_markers: bool) -> m.TxnResponse:
         """Send a transaction to etcd.
 
-        If the transaction stores no idempotency markers, it is never retried when its outcome is
-        unknown, and a Refusal guarantees that it had no effect.
+        Without idempotency markers, a transaction whose outcome is unknown is not retried, and
+        Refusal is raised only if the transaction certainly had no effect.
         """
         cluster = self._cluster
         before = cluster.header.revision
@@ -243,8 +245,8 @@ def _size(command: Command) -> int:
 def batches(commands: Sequence[Command]) -> Iterator[Sequence[Command]]:
     """Group ``commands`` in order, combining writes to different keys into one transaction.
 
-    All keys in a batch get the same revision, which would lose the creation order that lock keys
-    depend on.  Lock keys always have a lease, and puts with a lease are never batched.
+    Puts with a lease are never combined, because they may create lock keys.  A lock's waiters are
+    ordered by their keys' revisions, and all keys in one transaction get the same revision.
     """
     batch: dict[bytes, Command] = {}
     left = BYTES_MAX
@@ -299,17 +301,19 @@ class Ordering:
             return await work()
         finally:
             if any(lock.waiting for lock in locks):
-                # Release in the next reactor iteration.  Many queued writes may fail immediately,
-                # and releasing synchronously would then recurse once for each.
+                # Release the locks in the next reactor iteration.  Releasing runs the next waiting
+                # write synchronously, so a long queue of writes that fail immediately could
+                # overflow the stack.
                 self._clock.callLater(0, _release, locks)
             else:
                 _release(locks)
 
 
 def _names(command: Command) -> list[bytes]:
-    """Return the names of the locks that ``command`` needs: its keys, or its lease ID in decimal.
+    """Return the names of the ``Ordering`` locks for ``command``: its keys, or its lease ID.
 
-    A lease ID cannot collide with a key, because a key's name never starts with a digit.
+    Lease IDs are written in decimal.  They cannot collide with keys, which never start with a
+    digit.
     """
     if isinstance(command, Revoke):
         return [b"%d" % command.lease]

@@ -31,10 +31,10 @@ SLICE_STEPS = 4096
 A slice only ends between entries, so its last entry may exceed the limit.
 """
 HEAVY_STEPS = 2048
-"""Once a slice has taken this many steps, the leader sends the commit index to its followers.
+"""The steps of work after which a leader pauses applying to send its commit index to followers.
 
-Otherwise the followers would start an expensive entry only after the leader has finished it, and
-their clients would wait twice as long.
+The followers can then apply an expensive entry at the same time as the leader.  Otherwise they
+would start only after the leader has finished, and their clients would wait twice as long.
 """
 
 
@@ -104,8 +104,9 @@ class Applier:
                 outcomes.applied.append(apply_batch(machine, transaction, entry, version))
             steps = machine.work.steps
             if count < len(apply.entries) and steps >= end:
-                # Requeue the remaining entries with the responses, so that the Raft core is
-                # notified only after the last entry is applied.
+                # The slice has reached its work limit, so requeue the remaining entries.  The
+                # responses stay with them, because the responses tell the Raft core that all
+                # entries are applied.
                 rest = StorageApply(entries=apply.entries[count:], responses=apply.responses)
                 self.waiting.appendleft(rest)
                 outcomes.entries = apply.entries[:count]
@@ -142,9 +143,9 @@ class Applier:
         was_member = context.id in context.members
         context.members = kept
         if was_member and context.id not in kept and entry.index >= raft.commit:
-            # This node was removed.  The leader sends nothing to a removed member, so this node
-            # would never learn of a leader change, and must forget the leader here.  The index
-            # check skips this step if later committed entries may add the node again.
+            # This node was removed, so forget the leader: a non-member receives no messages, and
+            # would never learn of a leader change.  This is skipped if more committed entries
+            # follow, because they may add the node again.
             raft.forget_leader()
         context.mesh.set_members(context.addresses())
         context.log.info(

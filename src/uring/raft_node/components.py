@@ -124,8 +124,8 @@ class Components:
         self.reads.tokens_changed()
 
     def _tokens_changed(self) -> None:
-        # Turn the pending lease renewals into queued commands first, so that _load_tokens()
-        # rechecks them against the new tokens.
+        # Pending lease renewals bypass the command queue, where _load_tokens() rechecks
+        # permissions.  Move them into that queue first.
         self.renewals.propose_all()
         self._load_tokens()
 
@@ -173,7 +173,7 @@ class Components:
         self.compaction.start_if_needed(outcomes.is_heavy)
 
     def on_state_replaced(self) -> None:
-        """Update the components once a snapshot has replaced the state, but not yet the log."""
+        """Update the components after a snapshot has replaced the state (the log follows)."""
         context = self.context
         state = self.context.directory.state
         self.hub.state_replaced(context.state_machine.revision(state), history.oldest(state))

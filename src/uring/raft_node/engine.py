@@ -91,9 +91,9 @@ class NodeEngine:
         if self.node.cluster_version.current < idempotency.STAMPS_VERSION:
             has_stamp = any(getattr(each, "stamp", 0) for each in commands)
             if has_stamp and (problem := self.node.serving.refusal()):
-                # The cluster version known here is too low for idempotency stamps, but this node
-                # may be out of date.  Refuse the commands, because dropping their stamps would be
-                # wrong if the cluster has been upgraded.
+                # Below STAMPS_VERSION, idempotency stamps are removed from the commands.  But this
+                # node may be out of date, and the cluster may already be upgraded and need the
+                # stamps.  So refuse the commands instead.
                 done([problem] * len(commands))
                 return
             commands = list(map(without_stamp, commands))
@@ -124,7 +124,7 @@ class NodeEngine:
             self.context.schedule_turn()
 
     def _skip_reserved_lease_ids(self, commands: Sequence[Command], client: object) -> None:
-        """Raise the lease ID counter above the reserved IDs before a Grant takes an ID from it."""
+        """If a Grant needs an automatic lease ID, first move the ID counter past RESERVED_IDS."""
         takes_id = any(type(each) is Grant and not each.id for each in map(unwrapped, commands))
         if takes_id and leases.last_id(self.context.directory.state) < leases.RESERVED_IDS:
             skip = RaiseCounters(0, leases.RESERVED_IDS)
@@ -191,9 +191,7 @@ class NodeEngine:
     def query(
         self, queries: Sequence[Query], done: Done, stale: bool = False, check: Check | None = None
     ) -> None:
-        """Run ``queries``.  A ``stale`` read is made linearizable if this node may be out
-        of date.
-        """
+        """Run ``queries``.  ``stale`` is ignored if this node may be out of date."""
         context = self.context
         if not context.runner.is_running:
             done([self._stopped()] * len(queries))
@@ -299,10 +297,10 @@ class NodeEngine:
     def _change_members(
         self, action: Action, node_id: int, address: str, call: Call | None
     ) -> Deferred[None]:
-        """Request a membership change, after catching up so that all earlier changes are known.
+        """Catch up with the leader, so that earlier changes are known, then request this change.
 
-        The returned Deferred may be cancelled, for example when the client disconnects.  Cancelling
-        it does not cancel the membership change.
+        Cancelling the returned Deferred, as happens when the client disconnects, does not cancel
+        the membership change.
         """
         request = partial(self.node.membership.request, action, node_id, address, call)
         changed: Deferred[None] = Deferred()

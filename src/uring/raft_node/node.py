@@ -37,7 +37,7 @@ class Node(Components):
         warnings: Callable[[float], dict[str, Any]] = lambda last: {"since": last, "warnings": []},
         probe: DiskProbe | None = None,
     ) -> None:
-        """The engine calls ``warnings`` for recent warnings, and ``probe`` to test the disk."""
+        """``warnings`` returns recently logged warnings.  ``probe`` measures disk latency."""
         super().__init__(context)
         self._last_tick = 0.0
         self._is_replaying = False
@@ -57,9 +57,7 @@ class Node(Components):
     # -- start and stop --------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start ticking and connect to the peers.  Campaign immediately if this is the
-        only voter.
-        """
+        """Start ticking and connect to the peers.  A sole voter campaigns immediately."""
         self.context.runner.guard(self._start)
 
     def _start(self) -> None:
@@ -172,8 +170,8 @@ class Node(Components):
         context = self.context
         settings = self.context.settings
         measures = self.context.measures
-        # Stop the node if the store has failed.  Range reads and backups also write to the store,
-        # but they report a failed write only to their client, so it must be detected here.
+        # Stop the node if a write to the store has failed.  Range reads and backups can trigger
+        # such a write, but they report its failure only to their client.
         context.directory.state.health.check()
         now = context.clock.seconds()
         gap = now - self._last_tick

@@ -32,8 +32,7 @@ from uring.raft_node.raft.storage import data_size
 NOTICE_SECONDS = 0.005
 """How long a busy leader delays an Append that only carries a new commit index, in seconds.
 
-The leader counts as busy if its latest Append with entries came less than this long after the
-preceding Append.
+The leader is busy if it sent its latest entries less than NOTICE_SECONDS after the previous Append.
 """
 BATCH_SECONDS = 0.05
 """The longest delay of an Append to a follower outside the fastest majority, in seconds."""
@@ -52,7 +51,7 @@ class _Held(Struct, frozen=True, gc=False):
 @define(eq=False)
 class _Follower:
     has_clients: bool = False
-    """Whether the follower's clients watch or write.  If so, its entries are not delayed."""
+    """If True, the follower has clients that watch or write, so it gets entries immediately."""
     has_forwarded: bool = False
     """Whether the follower has forwarded commands since its last health report."""
     awaited: int = 0
@@ -158,8 +157,9 @@ class OutgoingMessages:
         return NOTICE_SECONDS if self._is_busy else 0.0
 
     def _wake_at(self, due: float) -> None:
-        # If a timer is already set for an earlier time, keep it.  Most delayed Appends are sent
-        # together with the next Append before they are due, so rescheduling would be wasted work.
+        # Keep a timer that fires before ``due``: it sets a new timer if an Append is still waiting
+        # by then.  That is rare, because most delayed Appends leave early, together with the next
+        # Append.
         if self._call is not None:
             if self._call_at <= due:
                 return

@@ -103,9 +103,7 @@ class PeerEvents:
         return True
 
     def joined_cluster(self, but: int = 0) -> None:
-        """Reconnect to all nodes except ``but``, so that the handshake tells them the
-        cluster ID.
-        """
+        """Reconnect to all peers except ``but``, so that they learn this node's new cluster ID."""
         context = self.context
         cluster = context.directory.identity.cluster_id.hex()
         context.log.info("this node belongs to cluster {cluster}", cluster=cluster)

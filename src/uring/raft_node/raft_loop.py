@@ -44,11 +44,11 @@ class RaftLoop:
     _call: IDelayedCall | None = field(default=None, init=False)
     _appends: list[StorageAppend] = field(factory=list, init=False)
     _unwritten_commit: HardState | None = field(default=None, init=False)
-    """A hard state whose write is deferred until the next entries, as only its commit
-    index is new."""
+    """A hard state that has not been written yet.  Only its commit index is new, so it can wait for
+    the next write of log entries."""
     _is_writing: bool = field(default=False, init=False)
     _notices: list[Message] = field(factory=list, init=False)
-    """Messages that tell followers of a commit.  They are sent after the reply to the client."""
+    """Commit notices for the followers, held back until the client has received its reply."""
 
     # -- turns -----------------------------------------------------------------------------------
 
@@ -226,8 +226,8 @@ class RaftLoop:
     def _write(self) -> bool:
         """Hand all appended entries to the disk thread, to be written and synced as one batch.
 
-        Return True if the Raft responses that depend on the write have already been delivered, so
-        that the loop may have more work.
+        Return True if the write has already finished, or was not needed, and its responses were
+        delivered to the Raft core.  The caller must then check for new work.
         """
         if self._is_writing or not (
             self._appends or not self._is_only_commit(self._unwritten_commit)
@@ -365,8 +365,9 @@ class RaftLoop:
                 batch.done()
                 self._is_writing = False
                 context.installing = False
-                # Request the read index again.  Before the snapshot, the Raft core may not have
-                # known the leader as a member, in which case it dropped the leader's reply.
+                # Request the read index again, because the leader's reply may have been dropped.
+                # The Raft core drops replies from unknown members, and may have learned of the
+                # leader only from this snapshot.
                 self.node.reads.ask_again()
                 self.node.transfers.installed()
                 self.node.on_installed()

@@ -35,10 +35,10 @@ CHUNK_BYTES = 256 * 1024
 PART_BYTES = 2 << 20
 PART_BYTES_MIN = 4096
 FAST_SECONDS = 0.05
-"""A follower that acknowledges a chunk within this time gets larger chunks.
+"""A follower that acknowledges a chunk within this many seconds gets larger chunks.
 
-Large chunks speed up the transfer under load, when every chunk waits for several reactor
-iterations.  They are not used on a slow link, where they would delay the heartbeats.
+On a busy node, each chunk has to wait for several reactor iterations, so fewer and larger chunks
+are faster.  On a slow link, however, large chunks would delay the heartbeats.
 """
 FAST_FACTOR = 8
 """The factor by which a fast follower's chunks are larger."""
@@ -134,9 +134,10 @@ class Outgoing:
 
     def _load(self, position: bytes, limit: int) -> tuple[bytes, bytes | None]:
         if self._chunk is None or self._chunk[0] != (position, limit):
-            # Limit the chunk to the message size, so that a chunk is split into parts only if it
-            # consists of one oversized record.  A split chunk of several records would be unsafe:
-            # if it were reread with a smaller size, it could end before the follower's offset.
+            # Keep the chunk within the message size, so that only a single oversized record is ever
+            # split into parts.  Such a chunk is the same whenever it is read.  A chunk of several
+            # records could shrink when it is reread with a lower limit, after the follower has
+            # received some of its parts.
             size = min(CHUNK_BYTES * (FAST_FACTOR if self.is_fast else 1), limit)
             self._chunk = (position, limit), *self.reader.read(position, size)
         return self._chunk[1:]
@@ -253,8 +254,8 @@ class SnapshotTransfers:
             return
         is_sent = (ack.position, ack.offset) == (outgoing.position, outgoing.offset)
         if ack.status == "next" and is_sent:
-            # The follower is asking for the data that was just sent, so this acknowledgement is a
-            # duplicate.  Ignore it, or every later chunk would also be sent twice.
+            # The follower is asking for data that was just sent, so this acknowledgement is a
+            # duplicate.  Resending would cause another duplicate, and so on for every later chunk.
             return
         outgoing.acknowledged = self.context.clock.seconds()
         if ack.status == "refused":
@@ -264,10 +265,9 @@ class SnapshotTransfers:
         elif ack.status == "done":
             self._drop(ack.from_)
             self._held[ack.from_] = (ack.index, self.context.clock.seconds() + HOLD_SECONDS)
-            # Tell the Raft core explicitly that the transfer has finished.  If the log was
-            # compacted past the snapshot in the meantime, the follower needs another snapshot.  The
-            # Raft core finds that out only after this report, not from the follower's Raft
-            # response.
+            # Report the success to the Raft core.  Without this report, the Raft core would not
+            # notice if the log was compacted past the snapshot during the transfer, in which case
+            # the follower needs another snapshot.
             self.context.raft.report_snapshot(ack.from_, True)
             self.context.schedule_turn()
         else:
@@ -350,8 +350,8 @@ class SnapshotTransfers:
             return
         if self._is_disk_full():
             self._abandon()
-            # Drop the first chunk silently.  After a refusal, the leader would immediately start a
-            # new transfer and send that chunk again.
+            # Send a refusal unless this is the first chunk.  The leader reacts to a refusal by
+            # starting a new transfer, so refusing the first chunk would cause a busy loop.
             if chunk.position:
                 reason = "the disk has less than half of its reserve left"
                 self._ack(chunk, b"", status="refused", detail=reason)
@@ -362,8 +362,8 @@ class SnapshotTransfers:
         """Write the chunk if all its parts have arrived.  Otherwise request the next part."""
         position = incoming.writer.position
         if chunk.position == position and not (chunk.offset or chunk.more):
-            # Discard the partial chunk.  A new leader may send a chunk in one message that the
-            # previous leader had started to send in parts.
+            # The whole chunk has arrived in this one message.  Discard any parts of it that were
+            # received earlier, for example from a previous leader.
             incoming.parts.clear()
         if (chunk.position, chunk.offset) == (position, incoming.offset):
             incoming.parts.append(chunk.data)
@@ -410,11 +410,12 @@ class SnapshotTransfers:
                 return
             self._incoming = None
             self._complete = incoming
-            # Prefer the InstallSnapshot message in the last chunk's header, because the sender's
-            # term may have risen during the transfer.
+            # Pass the InstallSnapshot message to the Raft core.  Prefer the last chunk's copy of it
+            # to the first chunk's, because the sender's term may have risen during the transfer.
             self.context.runner.guard(self.context.raft.step, _header(chunk) or incoming.message)
             if not self.context.raft.installing_snapshot:
-                # The node has caught up from the log in the meantime, so discard the snapshot.
+                # The Raft core has declined the snapshot, because this node caught up from the log
+                # during the transfer.
                 self._complete = None
                 self.context.background.submit(incoming.writer.abort, lambda result: None)
             self.context.schedule_turn()
@@ -427,7 +428,10 @@ class SnapshotTransfers:
         self.context.background.submit(incoming.writer.write_accepted, written)
 
     def _disk_failed(self, result: object, what: str) -> bool:
-        """Stop the node and return True if the whole store has failed, not just this snapshot."""
+        """If the store has failed, stop the node and return True.
+
+        An error that affects only this snapshot does not stop the node.
+        """
         if not self.context.directory.failed:
             return False
         return not self.context.runner.check_disk(result, what)

@@ -214,8 +214,8 @@ class Channel:
             )
             if failure is None:
                 return _response(method, messages)
-            # A "permission denied" error can also mean that a login is needed.  If a call has no
-            # auth token, etcd treats the client certificate's Common Name as the user.
+            # Without an auth token, etcd takes the user from the client certificate's Common Name.
+            # If that user is denied permission, log in and try again.
             is_anonymous = self._login is not None and not token and method is not AUTHENTICATE
             is_denied = is_anonymous and errors.PERMISSION_DENIED in str(failure)
             if failure.kind is not Kind.NEEDS_LOGIN and not is_denied:
@@ -349,8 +349,8 @@ def _summary(failures: dict[str, Exception], is_in_doubt: bool) -> UringError:
     """Combine the members' failures into one error, for a call that none of them served."""
     found = failures.values()
     if not is_in_doubt and (logins := list(filter(is_about_etcd, found))):
-        # A login has already tried every member and failed, so reuse its error, which describes all
-        # of them.
+        # If a login could not reach etcd, its error already lists every member's failure, so reuse
+        # that error.
         return Unreachable(str(logins[-1]))
     reasons = ", ".join(
         f"{endpoint} ({failure})" if isinstance(failure, CallFailed) else str(failure)

@@ -21,11 +21,14 @@ from uring.utils.runtime.tls_contexts import renewable_context
 from uring.utils.runtime.tls_stream import TlsStream
 
 CHECK_SECONDS = 0.1
-"""How often one timer checks all calls' deadlines, in seconds.  Per-call timers cost too much."""
-BUSY_SECONDS = 0.5
-"""Calls do not time out for this long after a large frame has arrived.
+"""How often a shared timer checks the calls' deadlines, in seconds.
 
-Their responses may be queued behind the large message.
+A separate timer for each call would be too expensive.
+"""
+BUSY_SECONDS = 0.5
+"""For this many seconds after a large frame has arrived, no call times out.
+
+The calls' responses may just be queued behind the large message.
 """
 BUSY_SECONDS_MAX = 30.0
 """The most by which large frames can extend one call's deadline in total."""
@@ -406,8 +409,8 @@ class Connection:
     def _go_away(self, last: int) -> None:
         """Handle GOAWAY: the member is shutting down, and has not started streams after ``last``.
 
-        The member does not exit while watches are open, so abort the calls that can move to another
-        member.
+        Also abort the calls that can be retried on another member, because open watches would keep
+        this member from exiting.
         """
         self.retire()
         for call in [each for each in self._calls.values() if each.number > last]:

@@ -25,10 +25,10 @@ from msgspec import Struct
 
 MAGIC = b"uring-backup 1\n"
 BLOCK_BYTES_MAX = 1 << 30
-"""A sanity limit on a block's length, in bytes.  It is larger than any real chunk.
+"""The maximum length of a block, in bytes.  A longer block means that the file is corrupt.
 
-The limit is high because a chunk, although normally at most 256 KiB, may be a single record that
-contains all the changes of a transaction.
+A chunk is normally at most 256 KiB.  The limit is much higher because one record, which is never
+split, can hold all the changes of a transaction.
 """
 _LENGTH = struct.Struct(">I")
 _DIGEST_BYTES = 32
@@ -112,7 +112,7 @@ class BackupReader:
             raise BackupDamaged("the checksum is wrong, or there is data after the end")
 
     def verify(self) -> Manifest:
-        """Read the whole backup and return its manifest, or raise BackupDamaged if it is
+        """Verify the whole backup and return its manifest.  Raise BackupDamaged if it is
         corrupt.
         """
         for _ in self.chunks():

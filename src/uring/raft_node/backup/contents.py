@@ -37,12 +37,12 @@ def read_contents(path: Path, progress: Callable[[int], None] = lambda size: Non
 
 
 def find_fuller(backup: Contents) -> Contents | None:
-    """Return the newest backup in the same directory with more than twice as many keys, if any.
+    """Look for a sign that ``backup`` is the wrong one to restore.
 
-    Such a backup suggests that ``backup`` is the wrong one to restore, because it comes from a
-    cluster that was founded by accident.  Checking for an empty backup would not be enough, because
-    programs store their schedules as soon as they connect.  Other backups of the same cluster are
-    considered only if ``backup`` is empty.
+    Return the newest backup in the same directory that has more than twice as many keys, or None.
+    If there is one, ``backup`` may come from a cluster that was founded by accident.  Such a
+    cluster has few keys but is rarely empty, because programs store their schedules as soon as they
+    connect.  Backups from the same cluster as ``backup`` are compared only if ``backup`` is empty.
     """
     compared = {backup.manifest.cluster} if backup.keys else set()
     for path, manifest in sorted(_siblings(backup.path), key=lambda each: -each[1].taken):
@@ -52,8 +52,7 @@ def find_fuller(backup: Contents) -> Contents | None:
             other = read_contents(path)
             if other.keys > 2 * backup.keys:
                 return other
-            # Backups can be large, so skip the older backups of this cluster once a non-empty
-            # backup has been read.
+            # Reading a backup can take long, so compare with only one non-empty backup per cluster.
             if other.keys:
                 compared.add(manifest.cluster)
     return None

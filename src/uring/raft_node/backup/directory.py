@@ -116,8 +116,8 @@ class Archive:
         kept = self.kept()
         newest = max((each.index for each in kept), default=0)
         if manifest.index < newest:
-            # Refuse a backup of older data, because keeping it would eventually cause a backup with
-            # newer data to be deleted.
+            # Only the last ``keep`` backups are kept, so storing this outdated backup would
+            # eventually cause one with newer data to be deleted.
             raise ArchiveError(
                 f"this node is still catching up: it has applied entry {manifest.index}, and its "
                 f"last backup has entry {newest}"

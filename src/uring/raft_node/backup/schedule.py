@@ -120,10 +120,10 @@ class PeriodicBackups:
         return self.scheduled() > self.last.taken
 
     def scheduled(self) -> float:
-        """Return this node's most recent scheduled backup time, as a Unix timestamp.
+        """Return the last time at which this node was due to back up, as a Unix timestamp.
 
-        The time is rounded down to whole seconds, because it is compared with the backups'
-        timestamps, which are also whole seconds.
+        The result is rounded down to whole seconds, to match the precision of the backups'
+        timestamps.
         """
         members = sorted({*self.context.members, self.context.id})
         share = members.index(self.context.id) / len(members)
@@ -157,8 +157,9 @@ class PeriodicBackups:
             hangs = isinstance(result.value, CancelledError | defer.TimeoutError)
             self._failure = _HANGS if hangs else result.getErrorMessage() or repr(result.value)
             self.context.measures.backup_failures += 1
-            # A UringError is transient (an election, for example), so retry with exponential
-            # backoff.  Other errors come from the disk, and get the longest delay.
+            # Retry a UringError with exponential backoff, because its cause, such as an election,
+            # is temporary.  Any other error is a disk problem, so retry only after the maximum
+            # delay.
             delay = 2 * self._backoff if isinstance(result.value, UringError) else RETRY_SECONDS
             self._backoff = min(delay, self.interval, RETRY_SECONDS)
             self._not_before = self.context.clock.seconds() + self._backoff
@@ -166,7 +167,8 @@ class PeriodicBackups:
         self._publish()
 
     async def _run(self, archive: Archive) -> None:
-        # Fail if an earlier job is still blocking the thread, as new jobs would queue behind it.
+        # An earlier disk job has timed out and still blocks the thread.  Fail immediately, because
+        # a new job would only queue behind it.
         if self._jobs:
             raise ArchiveError(_HANGS)
         kept, others = await self._in_thread(lambda: (archive.kept(), archive.other_clusters()))
@@ -180,12 +182,14 @@ class PeriodicBackups:
     def _note_others(self, newest: dict[str, Kept]) -> None:
         """Record which other clusters have backups in the directory, and log newly found ones."""
         context = self.context
-        # Skip the check while a snapshot is being installed, because it needs the state's revision.
+        # The check below reads the state's revision, which is unavailable while a snapshot is being
+        # installed.
         if context.installing:
             return
-        # Detect whether this cluster has replaced the other cluster through a restore or a
-        # recovery.  Only those operations raise the revision to a value derived from the wall
-        # clock, so compare the revision with the time of the other cluster's backup.
+        # Another cluster's backups are expected here if this cluster replaced that cluster through
+        # a restore or a recovery.  Both operations raise the revision to a very high value that is
+        # computed from the current time.  So this cluster is a replacement if its revision has
+        # reached the value for the time of the other cluster's newest backup.
         revision = context.state_machine.revision(context.directory.state)
         found = [
             OtherCluster(cluster, kept.name, replaced=revision >= clock_revision(kept.taken))

@@ -26,7 +26,10 @@ PIECE_BYTES = 1 << 20
 Larger records are split across messages, because etcd clients accept at most 4 MB per message.
 """
 BACKUPS_MAX = 2
-"""The maximum number of concurrent backups, each of which keeps old values from being deleted."""
+"""The maximum number of concurrent backups.
+
+Each backup holds a database snapshot, which prevents old values from being deleted.
+"""
 PATIENCE_SECONDS = 60.0
 """The number of seconds after which a backup is cancelled if its receiver reads nothing."""
 
@@ -154,11 +157,10 @@ class Backups:
                 call_back(backup.on_abort)
 
     def quorum_lost(self, problem: UringError) -> None:
-        """Fail the backups that cannot continue now that this node has lost contact with a
-        majority.
+        """Handle this node's loss of contact with a majority: fail the backups that need a quorum.
 
-        These are the backups that need a quorum.  If access tokens are required, all backups fail,
-        because this node would not notice that a token has been revoked.
+        If the cluster requires access tokens, fail all other backups too, because this node would
+        not notice that a token has been revoked.
         """
         for backup in list(self.running):
             if backup.needs_quorum or self.context.access.required:

@@ -26,10 +26,10 @@ from uring.raft_node.store.records import DATA
 
 CHECK_SECONDS = 1.0
 CLEAR_FACTOR = 1.1
-"""The safety margin for accepting writes again, so that the node does not flap at a limit.
+"""The safety margin that a node needs before it accepts new data again after running out of space.
 
-The free space must exceed the reserve by this factor, and the quota must exceed the data size by
-the same factor.
+The reserve and the data size are multiplied by this factor before they are checked, so that the
+node does not flap between accepting and refusing data.
 """
 
 
@@ -39,9 +39,9 @@ OWNERSHIP_BYTES_MAX = 1024
 def grows(command: Command | Op, state: Readable) -> bool:
     """Return whether ``command`` may grow the state, and so must be refused when space is low.
 
-    Changes to access tokens and hash rings are always allowed.  They are small, and removing a
-    token or a ring node rewrites the whole list, so refusing these writes would block removals.
-    Changes to partition owners are allowed too, because workers would stall without them.
+    Some small writes are exempt.  Access tokens and hash rings may be written, because even
+    removing a token or a ring node writes a new list.  Partition owners may be written, because
+    workers would stall otherwise.
     """
     if isinstance(command, Once):
         command = command.command
@@ -55,7 +55,10 @@ def grows(command: Command | Op, state: Readable) -> bool:
 
 
 def _updates_ownership(put: Put, state: Readable) -> bool:
-    """Return whether ``put`` may be a worker's update that releases a partition."""
+    """Return whether ``put`` is a small update of an existing partition owner key.
+
+    Workers make such updates to release a partition.
+    """
     is_small = len(put.value or b"") <= OWNERSHIP_BYTES_MAX
     return bool(is_small and kind_of(put.key[1:]) == "owner" and state.get(put.key))
 

@@ -96,7 +96,7 @@ class HistoryCompaction:
     _times: RevisionTimes = field(init=False)
     _is_busy: bool = field(default=False, init=False)
     _before: tuple[int, int] = field(default=(0, 0), init=False)
-    """The last computed revision to compact to, and the size of the records before it in bytes."""
+    """The last computed compaction point, as (revision, bytes of history before it)."""
     _disk_cap: int = field(default=maxsize, init=False)
     _disk_checked: float = field(default=-math.inf, init=False)
     _warned: float = field(default=-math.inf, init=False)
@@ -142,7 +142,8 @@ class HistoryCompaction:
         )
 
     def _propose(self, floor: int, retention: Retention, result: Any) -> None:
-        # The read fails if a snapshot has replaced the state, or if the disk has failed.
+        # ``result`` is a Failure if a snapshot replaced the state during the read, or if the disk
+        # failed.
         if isinstance(result, Failure):
             self._is_busy = False
             return
@@ -155,9 +156,7 @@ class HistoryCompaction:
         self.submit([Compact(result[0])], self._proposed)
 
     def _warn_of_cap(self, cap: int, dropped: int) -> None:
-        """Warn that recent revisions are dropped to save space, unless the operator set
-        that limit.
-        """
+        """Warn that the size cap drops recent revisions, unless the operator set the cap."""
         context = self.context
         now = self.context.clock.seconds()
         if context.installing or cap == context.settings.history_bytes:

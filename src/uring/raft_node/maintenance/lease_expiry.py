@@ -29,9 +29,9 @@ VISITED_EACH_TICK = 5000
 This bounds the time spent on skipping stale entries, which pile up when many leases are revoked.
 """
 KEYS_EACH_TICK = 1000
-"""A tick stops expiring leases once the expired leases have this many keys in total."""
+"""Each tick expires no further leases once those that it has expired own this many keys."""
 REPEAT_SECONDS = 1.0
-"""The seconds after which an expiry is proposed again if it has not been applied."""
+"""How long to wait for a proposed expiry to be applied before proposing it again, in seconds."""
 
 
 class _Measured(Struct, frozen=True, gc=False):
@@ -67,11 +67,12 @@ class LeaseExpiry:
     _due: list[tuple[float, int]] = field(factory=list, init=False)
     """A heap of (deadline, lease ID).  An entry is stale if ``_known`` has a different deadline."""
     _read_to: int | None = field(default=None, init=False)
-    """The ID of the last lease that a new leader has loaded, or None once all are loaded."""
+    """A new leader loads the leases over several ticks.  This is the last lease ID that it has
+    loaded, or None once it has loaded them all."""
     _paused_until: float = field(default=0.0, init=False)
     """No leases are expired before this time, so that earlier expiries can delete their keys."""
     _room_until: float = field(default=0.0, init=False)
-    """Until this time, leases are expired only if the store has caught up with its writes."""
+    """Until this time, further expiries wait whenever the store is behind with its disk writes."""
 
     @property
     def measured(self) -> int:
@@ -122,8 +123,8 @@ class LeaseExpiry:
         if not (lease.alive or lease.is_ending):
             self._known.pop(lease.id, None)
             return
-        # Add one step, because ``_now`` was last advanced at the previous tick.  The next tick will
-        # also count the time that passed before this call, which would shorten the TTL.
+        # The lease clock ``_now`` only advances on ticks, so it can be up to ``step`` seconds
+        # behind.  Add ``step`` to the deadline, or the lease could expire that much too early.
         deadline = self._now + self.step + lease.ttl_ms / 1000
         if lease.is_ending:
             deadline = self._now
@@ -152,7 +153,7 @@ class LeaseExpiry:
             known = self._known.get(lease)
             if known is None or known.deadline != deadline:
                 continue
-            # Keep the lease until the expiry is applied, so that a lost proposal is retried.
+            # Give the lease a new deadline, so that the expiry is retried if its proposal is lost.
             self._put(known.lease, self._now + REPEAT_SECONDS, is_over=True)
             renewals = known.lease.renewals
             expired.append(ExpireInTerm(lease, renewals, term) if term else Expire(lease, renewals))

@@ -22,7 +22,8 @@ LOCKS_MAX = 10_000
 RELEASES_MAX = 8
 """The number of release times to keep per lock.
 
-More than one is needed, because a waiter that gives up also counts as a release.
+A waiter that gives up is also recorded as a release, so the latest release is not always the one
+that freed the lock.
 """
 
 Rank = tuple[int, int]
@@ -55,7 +56,7 @@ class LeaseTimes:
     """
     _counter: Iterator[int] = field(factory=lambda: count(1), init=False)
     _released: dict[bytes, list[tuple[Rank, Since]]] = field(factory=dict, init=False)
-    """For each lock, the (rank, end time) of the leases that held it or waited for it, by rank."""
+    """For each lock, when its past holders and waiters left, as sorted (rank, time) pairs."""
 
     def reset(self, now: float) -> None:
         self._known_from = now
@@ -90,9 +91,9 @@ class LeaseTimes:
                 self._release(found[0], ended[found[1]], since)
 
     def _release(self, lock: bytes, rank: Rank, since: Since) -> None:
-        # Forget earlier releases by leases that are younger than this lease (have a higher rank).
-        # Any waiter behind those leases was also behind this lease, so it cannot have acquired the
-        # lock before this release.
+        # Leases get a lock in order of rank.  Drop the recorded releases of higher-ranked leases:
+        # any waiter that queued behind them also had to wait for this release, which is more
+        # recent.
         known = [each for each in self._released.pop(lock, ()) if each[0] < rank]
         self._released[lock] = [*known, (rank, since)][-RELEASES_MAX:]
         if len(self._released) > LOCKS_MAX:

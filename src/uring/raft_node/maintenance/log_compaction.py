@@ -21,11 +21,13 @@ from uring.raft_node.store.log import STORED_BYTES
 from uring.raft_node.store.records import ENTRY, ENTRY_END
 
 HELD_BYTES = 1 << 30
-"""Once the log has this many bytes, it stops keeping entries for the receivers of snapshots."""
+"""Above this log size in bytes, compaction also drops the entries that a follower will need after
+it has received a snapshot."""
 REPLAY_STEPS = 300_000
 """The database is flushed after the state machine has done this many steps of work.
 
-This limits the work that a killed node must replay before it serves again to a few seconds.
+A killed node must redo all unflushed work when it restarts.  This limit keeps that to a few
+seconds.
 """
 PAUSE_SECONDS, PAUSE_STEPS = 1.0, 100
 """The node is idle if its state machine does fewer than PAUSE_STEPS steps in PAUSE_SECONDS."""
@@ -36,15 +38,15 @@ Replaying this much work after a restart takes about a second.  Flushing less is
 because every flush makes LevelDB compact its tables.
 """
 MERGE_CHECKS = 30
-"""How many times after a flush to free the files that LevelDB's compactions have made obsolete.
+"""How many times the node checks for obsolete database files after a flush, to free their space.
 
-The checks are PAUSE_SECONDS apart.
+LevelDB's background compactions make files obsolete.  The checks are PAUSE_SECONDS apart.
 """
 CLIENTS_FIRST_SECONDS = 0.05
-"""The delay before an expensive entry's changes are written to the database, in seconds.
+"""How long to wait before writing an expensive log entry's changes to the database, in seconds.
 
-The delay lets the reactor first respond to the clients that the entry has kept waiting.  Otherwise
-the writer thread would compete with the reactor for the GIL.
+Clients have been waiting while the entry was applied.  The delay lets the reactor respond to them
+before the writer thread starts to compete for the GIL.
 """
 THROTTLE_SECONDS = 8.0
 """Log writes are throttled so that the journal's last quarter lasts at least this many seconds.
@@ -186,8 +188,8 @@ class Compaction:
             self._is_busy = False
             self._merge_checks = MERGE_CHECKS
             if self._waiting:
-                # Start the next flush before any other long job, because log writes may be waiting
-                # for that flush.
+                # Another flush was requested while this one ran.  Start it before any other long
+                # job, because log writes may be waiting for it.
                 self.flush()
             self._delete_old_changes()
             for callback in waiting:
@@ -201,12 +203,12 @@ class Compaction:
         )
 
     def release_space(self, share: int) -> None:
-        """Immediately reclaim the space of deleted keys and old changes, because space is low.
+        """Reclaim the disk space of deleted keys and old changes.  Called when space is low.
 
-        Reclaiming is expensive, as it reads the whole state and rewrites much of it.  It is
-        therefore skipped unless the change history has been compacted, or has grown by ``share``
-        bytes, since the last run.  The history's growth is a usable signal because every deletion
-        adds to the history.
+        Reclaiming reads the whole state and rewrites much of it, so it runs again only if there may
+        be something new to free.  That is the case if the change history has been compacted, or has
+        grown by ``share`` bytes.  Growth can indicate deleted keys, because the history records
+        every deletion.
         """
         state = self.context.directory.state
         changed = floor(state), present(state)[1] // share
@@ -215,7 +217,7 @@ class Compaction:
             self.flush(partial(self._merge, state.merge()))
 
     def _merge(self, jobs: Iterator[Job]) -> None:
-        """Submit the jobs one at a time, so that a flush never has to wait for all of them."""
+        """Run the jobs that reclaim space one at a time, so that a flush can run between them."""
         context = self.context
         job = None if context.installing else next(jobs, None)
         self._is_merging = job is not None
@@ -238,12 +240,16 @@ class Compaction:
             )
 
     def _boundaries(self) -> tuple[int, int]:
-        """Return the two log indexes that limit compaction, as arguments for ``LogStore.flush``."""
+        """Return the arguments ``boundary`` and ``stored`` for ``LogStore.flush``.
+
+        The log drops the entries up to ``boundary``.  Only entries after ``stored`` survive a
+        restart.
+        """
         context = self.context
         log = context.directory.log
         state = context.directory.state
-        # The state may have applied entries that the Raft core does not know to be applied yet.
-        # The Raft core still reads those entries, so they must stay in the log.
+        # The Raft core learns with a delay that entries have been applied, and may read them until
+        # then.  So use the lower of the two applied indexes.
         applied = min(state.applied_index, context.raft.applied)
         boundary = max(0, applied - context.settings.trailing_entries)
         stored = min(applied, max(boundary, log.trailing(STORED_BYTES)))

@@ -1,7 +1,8 @@
 """Repairs the stored access tokens if a client has overwritten them with an invalid value.
 
-A 0.1.0 node may have accepted such a write.  The previous tokens stay valid, but they exist only in
-the change history, so the leader writes them back before the history is compacted.
+A 0.1.0 node may have accepted such a write.  Nodes then keep using the previous tokens, which they
+read from the change history.  Compaction would eventually delete that copy, so the leader writes
+the previous tokens back.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class TokenRepair:
     submit: Callable[[Sequence[Txn], Done], None]
     _is_busy: bool = field(default=False, init=False)
     _reported: int = field(default=0, init=False)
-    """The revision of the last invalid tokens value that was logged, to log each only once."""
+    """The revision of the last invalid value that was logged, so that it is not logged again."""
 
     def tick(self, is_leading: bool) -> None:
         access = self.context.access

@@ -30,9 +30,9 @@ class Admission:
     cluster_version: ClusterVersion
     clusters: dict[int, bytes] = field(factory=dict, init=False)
     announced: dict[int, MemberRecord] = field(factory=dict, init=False)
-    """Each known node's address and instance ID, from its hello or relayed by another member.
+    """The address and instance ID that each node has announced in its hello, by node ID.
 
-    The instance ID may be out of date.
+    Other members also relay these to the leader.  The instance ID may be out of date.
     """
     _recorded: dict[int, MemberRecord] = field(factory=dict, init=False)
     """The latest record in the log for each member, including members that have been removed."""
@@ -87,25 +87,25 @@ class Admission:
         return HelloRefused(code="instance", reason=other_data_directory(hello.node_id))
 
     def on_hello(self, hello: Hello) -> None:
-        """Record an accepted hello, and announce a new node to the leader, which may add it."""
+        """Record an accepted hello.  Relay a new address or instance ID to the leader."""
         self.clusters[hello.node_id] = hello.cluster_id
         self.context.hellos[hello.node_id] = hello
         self.check_connections()
         self._note(hello)
 
     def check_connections(self) -> None:
-        """Recheck this node and its connections against the current membership.
+        """Update everything that depends on the membership, and close connections that it forbids.
 
-        This node may campaign only if the log records its own instance ID.  Connections that would
-        now be refused are closed.  This must run after each configuration change is applied, before
-        the Raft core receives another message.
+        This includes whether this node may campaign, which requires its instance ID to be in the
+        log.  Call this after applying each configuration change, before the Raft core receives
+        another message.
         """
         context = self.context
         members = self.context.members
         for node_id, member in members.items():
             if self.announced.get(node_id) == self._recorded.get(node_id):
-                # Nothing newer than the previous log record has been announced for this node, so
-                # replace the announced record with the current log record.
+                # ``announced`` only held a copy of the log's previous record, so update the copy.
+                # If it differed, it would be a newer announcement that must be kept.
                 self.announced[node_id] = member
         self._recorded.update(members)
         own = members.get(context.id)

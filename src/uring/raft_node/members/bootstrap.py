@@ -39,9 +39,9 @@ _FINAL = {
     "instance": "belongs to a cluster in which this node had another data directory",
     "level": "belongs to a cluster that needs a newer program",
 }
-"""The handshake refusal codes that are permanent, each with a phrase that describes the peer."""
+"""The handshake refusal codes that make this node exit, each with a description of the peer."""
 _REMEDIES = {"id": "give one of them another --id", "level": "upgrade uring on this machine"}
-"""Advice for the refusal codes that would also prevent joining the existing cluster."""
+"""Advice for the operator, for the refusal codes where joining the cluster would fail too."""
 
 
 def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None:
@@ -67,14 +67,15 @@ def found_cluster(directory: Directory, address: str, cluster_id: bytes) -> None
 
 @define(eq=False)
 class Bootstrap:
-    """Founds a cluster once every peer either refuses connections or belongs to no cluster.
+    """Founds a new cluster, unless one of the peers already belongs to a cluster.
 
-    If a peer belongs to a cluster, this node exits.  If a peer does not respond, this node waits
-    for it.  Meanwhile, this node behaves like any non-member, and can be added to a cluster.
+    The cluster is founded once each peer has either refused the connection or reported that it has
+    no cluster.  If a peer has a cluster, this node exits.  If a peer does not respond, this node
+    waits for it, and can meanwhile be added to a cluster like any non-member.
 
     If several nodes are started with ``--bootstrap`` and reach each other, the node with the lowest
     ID founds the cluster.  The other nodes exit as soon as they receive its handshake, without
-    replying.  Two such nodes can therefore never both conclude that the other has no cluster.
+    replying, so two such nodes never both found a cluster.
     """
 
     node: Context

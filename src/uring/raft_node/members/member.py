@@ -32,9 +32,9 @@ class ChangeContext(NamedTuple):
     cluster_version: int
     """The version to raise the cluster to, or 0 to leave it unchanged (see cluster_version.py)."""
     call: Call | None = None
-    """The client request to record as finished, so that a late retry is recognized.
+    """The client request that asked for this change (cluster version 4 and later).
 
-    Only used from cluster version 4 onward.
+    Applying the change records the request as finished, so that a late retry is recognized.
     """
 
 

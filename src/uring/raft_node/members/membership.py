@@ -43,10 +43,10 @@ from uring.raft_node.requests.availability import ServingStatus
 REPEAT_SECONDS = 0.5
 """How often a follower resends a request to the leader, in seconds."""
 ADDRESS_WAIT_SHARE = 0.8
-"""How long to wait for a new member to connect if its address is unknown.
+"""How long to wait for a new member to connect, as a fraction of the request timeout.
 
-The value is a fraction of the request timeout.  The new member may still be starting, or backing
-off between connection attempts.  The rest of the timeout leaves time to send the error to the node
+The leader waits if it does not know the member's address, because the member may still be starting
+or reconnecting.  It gives up before the request times out, so that its error still reaches the node
 that received the request.
 """
 Action = Literal["add", "add-learner", "remove", "remove-forced", "transfer"]
@@ -75,9 +75,10 @@ class PendingChange:
     A change that was never proposed or sent is certain to have no effect.
     """
     confirm: bool = False
-    """If True, the change is done only once the leader confirms it.
+    """If True, a follower waits for the leader to confirm that the change is done.
 
-    The local configuration is not proof enough while an opposite change may be in flight.
+    Set if another change for the same node is pending.  That change could undo this one, so the
+    follower cannot rely on its own view of the membership.
     """
 
     def undoes(self, other: PendingChange) -> bool:
@@ -101,9 +102,9 @@ class MembershipChanges:
     They are kept so that an older request, when it is resent, cannot undo a newer change.
     """
     _round: tuple[float, int] = field(default=(NEVER, 0), init=False)
-    """The (start time, commit index) of the current catch-up round (thesis 4.2.1).
+    """The (time, commit index) at the start of the current catch-up round for learners.
 
-    A learner is promoted to voter once its log reaches that commit index.
+    A learner is promoted to voter once its log reaches that commit index (thesis 4.2.1).
     """
     _proposed_node: int = field(default=0, init=False)
     """The ID of the node in the last proposed configuration change, or 0 if it is unknown."""
@@ -217,7 +218,8 @@ class MembershipChanges:
 
     def _timed_out(self, change: PendingChange) -> UringError:
         if change.action == "add" and change.node_id in self.context.raft.conf_state.learners:
-            # While a snapshot is being installed, a learner may have no member record yet.
+            # Use an empty record as the default, because a learner's record may be missing while
+            # this node installs a snapshot.
             member = self.context.members.get(change.node_id, MemberRecord(""))
             announced = self.admission.announced.get(change.node_id, MemberRecord(""))
             if member.instance and announced.instance not in (b"", member.instance):
@@ -239,8 +241,9 @@ class MembershipChanges:
                 deferred.callback(None)
             else:
                 deferred.errback(error)
-        # Report any failure of a leadership transfer, even if the outcome is unknown.  Otherwise
-        # the requesting node would resend the request, and a new transfer would block writes again.
+        # Tell the node that forwarded the request about a final error, so that it stops resending
+        # the request.  For a leadership transfer, even an unknown outcome is final, because every
+        # further attempt would block writes again.
         is_final = error is not None and (error.definite or change.action == "transfer")
         if change.asked_by and (is_final or (error is None and change.confirm)):
             reply = AdminReply(
@@ -266,8 +269,8 @@ class MembershipChanges:
         if change.confirm and not raft.is_leader:
             return False
         if change.action.startswith("remove") and raft.leader_id not in raft.conf_state.voters:
-            # The removal is not done until a remaining voter is the leader.  A leader that has
-            # removed itself may not yet have told the last voter that the removal is committed.
+            # The leader has removed itself.  Wait until one of the remaining voters has taken over,
+            # because until then they may not know that the removal is committed.
             return False
         return (change.action == "transfer" or self._is_durable()) and self._is_in_force(change)
 
@@ -327,7 +330,7 @@ class MembershipChanges:
         return None
 
     def _advance(self, change: PendingChange) -> None:
-        """Take the change's next step on the leader, or resend the request on any other node."""
+        """As the leader, propose the change's next step.  Otherwise resend it to the leader."""
         context = self.context
         change.address = change.address or self._known_address(change.node_id)
         if context.raft.is_leader:
@@ -356,8 +359,9 @@ class MembershipChanges:
 
     def _propose_next(self, change: PendingChange) -> UringError | None:
         """Propose the next step of ``change``.  Return an error if the change is impossible."""
-        # Wait while a configuration change is pending.  A new leader thus first applies its
-        # predecessor's entries, which may show that the client's request has already finished.
+        # Wait until any pending configuration change is applied.  On a new leader, this includes
+        # the previous leader's entries, which may reveal that ``change`` is a duplicate of a
+        # finished request.
         must_wait = self.context.raft.conf_change_pending
         if change.action == "transfer" and not (must_wait and change.call):
             return self._transfer(change)
@@ -470,9 +474,9 @@ class MembershipChanges:
         for node_id, member in members.items():
             present = self.admission.connected(node_id)
             if present is None and member.instance:
-                # The member is not connected, so use the address that another member has announced
-                # for it.  If several members moved at the same time, they may be unable to connect
-                # until the log has their new addresses.
+                # The member is not connected, so use the address that another member has reported
+                # for it.  Waiting for a connection might never end: if several members have moved,
+                # they may need the new addresses from the log to reach each other.
                 present = self.admission.announced.get(node_id)
             if present is None or present == member:
                 continue

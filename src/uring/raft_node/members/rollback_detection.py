@@ -44,8 +44,8 @@ class AppliedByPeers:
         hello = self.context.hellos.get(peer)
         if hello is None:
             return None
-        # If the peer's handshake has no cluster ID, use this node's.  That happens when this node
-        # added the peer, because a new member does not reconnect to the node that added it.
+        # If this node added the peer to the cluster, the peer's handshake predates that and has no
+        # cluster ID.  The peer is in this node's cluster, so use that cluster's ID.
         return hello.cluster_id or self.context.directory.identity.cluster_id, hello.instance_id
 
     def check_own(self, applied: int, witness: int) -> None:

@@ -57,8 +57,9 @@ class DiskProbe:
     _at: float = field(default=float("-inf"), init=False)
 
     def ask(self) -> Deferred[dict[str, Any]]:
-        """Return a Deferred of ``{"writes_ms": [...]}``.  It fails with Unavailable if a write
-        does.
+        """Measure the disk, and return a Deferred that fires with ``{"writes_ms": [...]}``.
+
+        The Deferred fails with Unavailable if a write fails.
         """
         answer: Deferred[dict[str, Any]] = Deferred()
         if self.seconds() - self._at < KEPT_SECONDS:

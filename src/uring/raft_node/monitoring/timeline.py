@@ -116,7 +116,8 @@ class Timeline:
             return
         if known.silent:
             if seen.heard is None or seen.heard <= known.patience:
-                # No report has arrived since this node resumed, so the member is still silent.
+                # This node was suspended, which restarted the silence timer.  No report has arrived
+                # since then, so the member is still silent.
                 return
             self._note(seen.heard, "heard", f"{node} responds again", node=node)
             known.silent = False

@@ -28,7 +28,7 @@ _match_claim = re.compile(rb"(%b([^/]{1,%d})/)run/(.+)" % (_PREFIX, SET_NAME_BYT
 _decode_claim = decoder(ClaimInfo).decode
 _decode_record = decoder(Record).decode
 _RELEASE_CHANGES = 3
-"""When an attempt ends, the timer's record is at most this many changes after its claim key."""
+"""How many changes after the deletion of a claim key to search for the attempt's outcome."""
 
 
 def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None:
@@ -53,9 +53,9 @@ def count_attempts(activities: TimerActivities, events: Sequence[Event]) -> None
 
 def _count_start(activity: TimerActivity, claim: Change, entry: Event, timer: bytes) -> None:
     if type(entry) is not Change or entry.new or entry.revision != claim.revision:
-        # When a worker starts an attempt, it deletes the timer's index entry just before creating
-        # the claim key.  This key was created some other way, for example by copying it from
-        # another cluster, so do not count it.
+        # A worker that starts an attempt deletes the timer's index entry just before it creates the
+        # claim key.  That deletion is missing here, so this is no attempt.  The claim key may have
+        # been copied from another cluster, for example.
         return
     end = -len(timer) - 1  # The keys of all timer indexes end with /TIME/NAME.
     try:

@@ -66,7 +66,7 @@ class ServingStatus:
     The leader counts as unreachable until that counter changes.
     """
     _was_removed: bool = field(default=False, init=False)
-    """True from when a member reports this node's removal until a leader contacts this node."""
+    """Whether a member has said that this node was removed.  Reset when a leader makes contact."""
     _was_member: bool = field(default=False, init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -100,9 +100,9 @@ class ServingStatus:
     def is_current(self, elections: int = 1) -> bool:
         """Return whether the state was up to date within the last ``elections`` election timeouts.
 
-        The time is measured with the clock, because no ticks run while the process is suspended.  A
-        resumed process must notice the gap before it serves the requests that have queued up in its
-        sockets.
+        This uses the clock instead of counting ticks, because ticks stop while the process is
+        suspended.  A resumed process must notice that it is out of date before it serves the
+        requests that have queued up in its sockets.
         """
         context = self.context
         raft = self.context.raft
@@ -144,8 +144,8 @@ class ServingStatus:
     def catch_up(self) -> Deferred[None]:
         """Return a Deferred that fires once this node has applied everything committed so far.
 
-        If there is no leader, the Deferred fails immediately.  Only a node that has just started
-        waits for a leader to be elected.
+        If there is no leader, the Deferred fails immediately, unless this node has just started.
+        In that case, it waits for the election.
         """
         context = self.context
         now = self.context.clock.seconds()

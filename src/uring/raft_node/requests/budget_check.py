@@ -15,7 +15,10 @@ from uring.raft_node.context import Context
 from uring.raft_node.store.failures import StoreFailed
 
 STEPS_EACH_TICK = 30_000
-"""The limit on dry-run work per tick, in steps.  Transactions beyond the limit are refused."""
+"""The maximum work that dry runs of transactions may do per tick, in state machine steps.
+
+Once it is used up, further transactions are refused until the next tick.
+"""
 
 
 @define(eq=False)

@@ -48,17 +48,18 @@ A transaction that has more than this gets a log entry of its own.
 BATCH_BYTES_MAX = 1024 * 1024
 """The maximum size of the commands in one log entry, in bytes.  A lone command may be larger."""
 SINGLE_COMMANDS = 2
-"""With at most this many commands waiting, the node assumes that only one client is active.
+"""With at most this many commands waiting, the Raft loop favours low latency over batching.
 
-The value is 2 because acquiring a lock takes two commands.
+The commands then probably come from a single client, because acquiring a lock takes two.
 """
 REST_SECONDS = 1.0
-"""How long a client that exhausted a work budget may have to wait for the store, in seconds."""
+"""The longest time for which a client that has exhausted a log entry's work budget is held back
+while the store catches up with its disk writes, in seconds."""
 
 Complete: TypeAlias = Callable[[Done, Sequence[Any]], None]
-"""A function that completes a request's results, and then passes them to the ``Done`` callback.
+"""``complete(done, results)`` fills in missing values in ``results``, then calls ``done``.
 
-It reads the values that the state machine omitted from the results.
+Values are missing if the state machine omitted them when it applied the commands.
 """
 
 
@@ -72,8 +73,7 @@ class QueuedCommands(Struct, eq=False):
     check: Check | None
     """A function that rechecks permissions.  None for internal commands, which need no token."""
     number: int
-    """The request's sequence number in this process.  A requeued request is sorted by
-    this number."""
+    """The request's arrival order, which gives it its old place in the queue if it is requeued."""
     client: object
     """Identifies the client.  Requests from the same client keep their order."""
     parts: int
@@ -127,7 +127,7 @@ class Proposals:
     _slow_clients: set[object] = field(factory=set, init=False)
     """The clients that exhausted a log entry's work budget.  They move to the back of the queue."""
     _rest_until: float = field(default=0.0, init=False)
-    """Until this time, slow clients' commands wait for the store to finish its pending writes."""
+    """Until this time, ``_slow_clients`` must wait if the store is behind with its writes."""
     waiting: int = field(default=0, init=False)
     waiting_bytes: int = field(default=0, init=False)
 
@@ -212,8 +212,9 @@ class Proposals:
         requests, count, size = self._dequeue()
         self._sequence = sequence = self._sequence + 1
         if requests[0].is_slow:
-            # A slow client's batch will probably exhaust its work budget, and the state machine
-            # would then postpone all later batches.  So wait for this batch before creating more.
+            # This client has exhausted a log entry's work budget before, and probably will again.
+            # Any batches in flight behind this one would then be postponed, so create none until it
+            # has completed.
             self._awaited = sequence
         commands = [each.data for each in requests]
         node_id = self.settings.node_id
@@ -238,8 +239,8 @@ class Proposals:
         count = taken[0].count
         size = len(taken[0].data)
         parts = taken[0].parts
-        # The whole batch times out at its newest command's deadline.  Only batch commands with
-        # similar deadlines, so that the oldest command's timeout is not delayed by much.
+        # A batch has a single deadline, that of its newest command.  Combine only commands with
+        # similar deadlines, so that the oldest command does not time out much too late.
         latest = taken[0].deadline + self.settings.request_timeout / 10
         while queue and queue[0].deadline <= latest and queue[0].is_slow == taken[0].is_slow:
             more = count + queue[0].count
@@ -338,8 +339,7 @@ class Proposals:
             complete(each.done, found)
 
     def refuse(self, sequence: int, error: UringError) -> bool:
-        """Handle the leader's refusal of a batch: fail its commands with ``error``, and return
-        True.
+        """Fail the commands of a batch that the leader has refused, and return True.
 
         If the batch was proposed more than once, another copy may have been accepted.  In that
         case, keep the batch in flight and return False.
@@ -360,7 +360,7 @@ class Proposals:
     def unresolved(self, older_than: float = 0.0) -> list[tuple[int, bytes]]:
         """Return the batches in flight that were last proposed at least ``older_than`` seconds ago.
 
-        The caller must propose the returned batches again, because they are marked as retried.
+        This also marks the batches as proposed again, so the caller must propose them.
         """
         now = self.seconds()
         again = [batch for batch in self._batches.values() if now - batch.proposed >= older_than]
@@ -381,10 +381,10 @@ class Proposals:
         )
 
     def answer_repeatable(self, reason: str) -> None:
-        """Fail the retryable requests early, so that their clients can try another node.
+        """Send OutcomeUnknown for all retryable requests, so that their clients try another node.
 
-        The commands themselves stay queued or in flight, because the same clients' later commands
-        may depend on them.
+        The commands are not cancelled: they stay queued or in flight, because the same clients'
+        later commands may depend on them.
         """
         error = OutcomeUnknown(f"{reason}; the command may still take effect")
         proposed = [each for batch in self._batches.values() for each in batch.requests]

@@ -66,9 +66,10 @@ class Pacing:
         self._undelayed = max(0, self._undelayed - 1)
 
     def is_fleet(self, spread: float) -> bool:
-        """Return whether the renewals probably come from many separate clients.
+        """Return whether a round's renewals probably come from many separate clients.
 
-        ``spread`` is the number of seconds between the first and the last renewal's arrival.
+        That is assumed if they did not arrive in one burst.  ``spread`` is the number of seconds
+        between the first and the last arrival.
         """
         return spread >= self.tick / 4
 
@@ -94,19 +95,18 @@ class Renewals:
     _is_due: bool = field(default=False, init=False)
     """Whether to send the queued renewals in this reactor iteration, not at the next tick."""
     _rounds: dict[bytes, list[_Request]] = field(factory=dict, init=False)
-    """The batches of renewals that await the leader's reply, by round name, oldest first."""
+    """The batches of renewals (rounds) that await the leader's reply, by ID, oldest first."""
     _count: int = field(default=0, init=False)
     _gathered: list[RenewalRequest] = field(factory=list, init=False)
-    """On the leader: the requests that wait for the next tick, to share one leadership check."""
+    """On the leader: requests that are held until the next tick, so that one check of its
+    leadership covers them all."""
 
     # -- for the clients of this node ------------------------------------------------------------
 
     def add(
         self, commands: Sequence[KeepAlive], done: Done, check: Check | None, client: object
     ) -> None:
-        """Renew leases.  The arguments are as for
-        :meth:`~uring.core.engine.interface.Engine.submit`.
-        """
+        """Renew leases.  The arguments are the same as for ``Engine.submit``."""
         request = _Request(commands, done, check, client, self.context.clock.seconds())
         has_room = self.waiting + len(commands) <= self.context.settings.waiting_commands
         if not (has_room and all(0 < each.lease < ID_END for each in commands)):
@@ -202,8 +202,8 @@ class Renewals:
             )
 
     def _renew(self, caught_up: None, request: RenewalRequest, term: int) -> None:
-        # Check that this node is still the leader of the same term.  If it was deposed while
-        # catching up, the read index may have come from its successor, and so proves nothing.
+        # Renew only if this node is still the leader of ``term``.  catch_up() can also succeed on a
+        # deposed leader, with a read index from the new leader.
         raft = self.context.raft
         if raft.is_leader and raft.term == term and request.tokens == self.proposals.tokens:
             self._reply(request, tuple([self.expiry.renew(each, term) for each in request.leases]))

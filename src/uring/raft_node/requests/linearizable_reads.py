@@ -111,7 +111,7 @@ class LinearizableReads:
             self._asking.asked = float("-inf")
 
     def confirm(self, context: bytes, index: int) -> None:
-        """Record the leader's reply: ``index`` covers all entries committed before the request."""
+        """Record the read index that the leader returned for the request ``context``."""
         asking = self._asking
         if asking is not None and asking.context == context:
             asking.index = index

@@ -27,8 +27,9 @@ class Proposer:
     _postponed: list[tuple[int, bytes]] = field(factory=list, init=False)
     """The (sequence number, batch) pairs to propose again later, in ascending order.
 
-    A batch is added if the leader dropped it, because of a leadership transfer or because of its
-    size.  All later batches are added too, so that they do not overtake the dropped batch.
+    A batch is postponed if the leader dropped it, because a leadership transfer was in progress or
+    too much data was uncommitted.  All later batches are postponed too, so that they do not
+    overtake it.
     """
     _next_attempt: float = field(default=0.0, init=False)
     """When a follower next retries the postponed batches."""
@@ -126,7 +127,7 @@ class Proposer:
                 self.outgoing.awaited(each.from_, last)
 
     def on_forward_refused(self, message: ForwardRefused) -> None:
-        """Fail a batch that the leader has refused, or postpone it along with all later batches."""
+        """Handle the leader's refusal of a batch: either fail the batch, or retry it later."""
         if message.code == Overloaded.code:
             reason = f"the leader accepts no commands at the moment: {message.detail}"
             self.proposals.refuse(message.sequence, Overloaded(reason))

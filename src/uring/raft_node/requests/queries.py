@@ -48,10 +48,10 @@ QUICK_KEYS = 100
 QUICK_PARTS = 400
 """A transaction with more comparisons and operations than this always runs in a thread."""
 SMALL_BUDGET = Budget(keys=QUICK_KEYS, size=128 << 10)
-"""The work budget for first trying a potentially large range read in the reactor.
+"""The budget for trying a potentially large range read in the reactor before using a thread.
 
-The attempt is worthwhile because most ranges turn out to be short, and because a thread could only
-read them after the pending changes have been written.
+Most ranges turn out to be short.  A thread would be slower for them, because it can only read after
+the pending changes have been written to the database.
 """
 REACTOR_BUDGET = Budget(keys=1000, size=2 << 20)
 READER_BUDGET = Budget(keys=20_000, size=8 << 20)
@@ -130,7 +130,8 @@ def _unreadable(queries: Sequence[Query], why: str) -> list[Any]:
 
 
 def _finish(queries: Sequence[Query], done: Done, result: Any) -> None:
-    # A read fails if a snapshot has replaced the state, or if the disk has failed.
+    # ``result`` is a Failure if a snapshot replaced the state during the read, or if the disk
+    # failed.
     if isinstance(result, Failure):
         result = _unreadable(queries, result.getErrorMessage())
     call_back(done, result)
@@ -204,10 +205,9 @@ class QueryRunner:
             self._call = self.context.clock.callLater(0, self._continue)
 
     def _continue(self) -> None:
-        """Run deferred requests until their results reach TURN_BYTES.
+        """Run deferred requests until their results total TURN_BYTES, then yield to the reactor.
 
-        New requests get a separate allowance, so they need not wait for the remaining deferred
-        requests.
+        These bytes are not added to ``_answered``, so new requests can still run immediately.
         """
         self._call = None
         self._answered = 0
@@ -241,7 +241,10 @@ class QueryRunner:
     # -- in the reactor --------------------------------------------------------------------------
 
     def _run(self, reads: Sequence[WaitingRead]) -> int:
-        """Run a group of requests, or pass it to a thread.  Return the size of the results."""
+        """Run a group of requests in the reactor, and return the size of the results in bytes.
+
+        If the group is too expensive for the reactor, pass it to a thread and return 0.
+        """
         machine = self.context.state_machine
         state = self.context.directory.state
         queries: list[Any] = [query for read in reads for query in read.queries]
