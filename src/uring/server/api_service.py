@@ -30,8 +30,8 @@ from uring.server.startup_checks import listen
 from uring.utils.reactor.fair_share import FairShare
 
 RELOAD_SECONDS = 24 * 3600.0
-"""How often certificates are reloaded even if their files haven't changed.  Each reload logs any
-expiry warnings again."""
+"""How often certificates are reloaded even if their files haven't changed, so that any expiry
+warnings are logged again."""
 RENEWAL_SECONDS = 1.0
 """The interval for checking whether the certificate files have changed."""
 
@@ -62,8 +62,8 @@ class ApiService(MultiService):
     """Starts its components in order, and stops them one at a time in reverse order."""
 
     log_namespace = "uring"
-    """Clients can only read the warnings that are logged under this namespace.  Otherwise, an
-    embedded node would expose the log of its host program."""
+    """The only log namespace whose warnings are shown to clients.  The restriction keeps an
+    embedded node from exposing its host program's log."""
 
     def __init__(self, settings: Settings, reactor: Any) -> None:
         super().__init__()

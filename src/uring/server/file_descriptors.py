@@ -26,11 +26,11 @@ RESERVED = 256
 """The number of file descriptors reserved for storage, peers and logging.  If the process's limit
 on open files is low, only half of that limit is reserved."""
 NEVER_ACCEPTED = 3 / 4
-"""The fraction of the reserved descriptors that incoming connections may never use.  The remaining
-reserved descriptors are for connections from peers, and for sending an error to clients that exceed
-the connection limit."""
+"""The fraction of the RESERVED descriptors that incoming connections may never use.  The rest of
+the reserve may be used to accept peers, and to send an error to clients that exceed the connection
+limit."""
 PORTS = 3
-"""The maximum number of listening ports.  Descriptors are set aside for each port's undecided
+"""The maximum number of listening ports.  It is used to set aside descriptors for each port's new
 connections, which haven't yet sent enough data to identify their protocol."""
 
 _log = Logger(namespace="uring")
@@ -77,8 +77,8 @@ def fit_limits(limits: AllLimits, descriptors: int) -> AllLimits:
 class Reserve:
     """Closes incoming connections that would use a reserved file descriptor.
 
-    The new socket's descriptor number shows how many descriptors are in use, because the kernel
-    always assigns the lowest free number.
+    The kernel always assigns the lowest free descriptor number, so a high number on a new socket
+    means that few descriptors are left.
     """
 
     _descriptors: int

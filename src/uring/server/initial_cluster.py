@@ -35,9 +35,9 @@ _log = Logger(namespace="uring.bootstrap")
 class Founder:
     """Delays bootstrapping until a majority of the initial members report having no cluster.
 
-    The founder is the initial member with the lowest ID.  A node started with ``--bootstrap``
-    assumes that an unreachable peer has no cluster.  The founder can't safely assume that, because
-    the members of an existing cluster are also unreachable while they restart.
+    This runs on the founder, the initial member with the lowest ID.  Unlike ``--bootstrap``, it
+    doesn't assume that unreachable peers have no cluster, because they may be members of an
+    existing cluster that are restarting.
     """
 
     bootstrap: Bootstrap
@@ -46,8 +46,9 @@ class Founder:
     _empty: set[int] = field(factory=set, init=False)
     """The IDs of the peers that have reported that they don't belong to a cluster."""
     _failures: dict[str, Failure] = field(factory=dict, init=False)
-    """The latest connection failure for each peer address.  ``bootstrap`` is only told about these
-    failures once a majority of the members have reported that they have no cluster."""
+    """The latest connection failure for each peer address.  ``bootstrap`` assumes that an
+    unreachable peer has no cluster, so the failures are withheld until a majority has reported
+    having none."""
 
     def answered(self, address: str, answer: Hello | HelloRefused | Failure) -> None:
         """Handle the result of connecting to a peer.  See :meth:`Bootstrap.answered`."""
@@ -73,10 +74,10 @@ class Founder:
 
 
 def explain_waiting(node: Node, members: Mapping[int, str]) -> None:
-    """Record a fault that names the nodes this node is waiting for, until the cluster exists.
+    """While the cluster doesn't exist yet, record a fault that lists the nodes still missing.
 
-    Runs periodically on every initial member except the one with the lowest ID, which creates the
-    cluster.
+    The initial member with the lowest ID creates the cluster.  All other initial members call this
+    function periodically.
     """
     context = node.context
     if context.directory.identity.cluster_id:

@@ -53,7 +53,7 @@ class RecentWarnings:
     namespace: str = ""
     """Only events whose logger namespace starts with this prefix are kept."""
     _complete_since: float = field(init=False)
-    """The start of the period for which ``_warnings`` is complete.  Earlier warnings may have been
+    """``_warnings`` contains every warning logged since this time.  Earlier warnings may have been
     discarded."""
     _warnings: deque[tuple[float, dict[str, Any]]] = field(factory=deque, init=False)
     """The stored warnings as (time, fields) pairs, oldest first."""

@@ -24,13 +24,13 @@ BUSY_SHARE = 0.25
 IDLE_RATIO = 0.5
 """A period of high load ends when CPU usage drops below this fraction of its peak."""
 RELEASES = 24
-"""The number of times that memory is released after high load, at most once per check.  The
-releases span two minutes, which is long enough for idle connections to be closed."""
+"""How many times memory is released after a period of high load, at most once per check.  This
+takes two minutes, so that the memory of connections that time out meanwhile is released too."""
 CACHE_SECONDS = 60.0
 """How long caches are kept after high load, because another burst often follows soon."""
 GROWTH = 1.03
-"""Memory is also released whenever the number of allocated blocks grows by this factor.  Otherwise,
-a million garbage objects could accumulate under constant load."""
+"""Memory is released not only after high load, but also whenever the number of allocated blocks
+grows by this factor.  Otherwise, a million garbage objects could accumulate under constant load."""
 COST_SHARE = 0.001
 """The maximum fraction of time spent releasing memory.  For example, a release that takes 0.1 s
 delays the next one by 100 s."""
@@ -86,8 +86,8 @@ class MemoryReleaser:
             self._drop_at = now + CACHE_SECONDS
         elif now >= self._drop_at:
             self._drop_caches()
-            # Another thread frees some of the caches' memory, so don't release memory to the OS
-            # until the next check.
+            # Some of the caches' memory is freed asynchronously, by another thread.  Wait until the
+            # next check before releasing memory to the OS.
             self._drop_at = math.inf
             self._not_before = now
             return

@@ -23,8 +23,8 @@ CANCELLED_MIN = 50
 """Cancelled calls are removed from the heap of delayed calls once there are more than this many and
 they make up more than half of the heap."""
 
-# Exceptions in timers are logged under Twisted's namespace so that the UnhandledErrors observer can
-# stop the node.  That observer ignores failures from uring's own loggers.
+# The UnhandledErrors observer must stop the node when a timer raises an exception.  That observer
+# ignores uring's own loggers, so this logger uses Twisted's namespace.
 _log = Logger(namespace="twisted.internet")
 
 

@@ -24,12 +24,12 @@ from uring.server.restored_owners import replace_owners
 UNFINISHED = bytes(ID_BYTES)
 """The placeholder cluster ID between :func:`begin` and :func:`finish`.  No real cluster has it."""
 COUNTER_GAP = 1 << 32
-"""The minimum distance between the old state's revision and the new cluster's first revision, if
-the clock is behind.  Normally, the first revision is derived from the clock instead."""
+"""The new cluster's first revision is normally derived from the clock.  If that wouldn't exceed the
+old state's revision, the first revision is the old one plus at least this gap."""
 CLOCK_SHARE = 100
-"""If the clock is behind, the clock-based revision is divided by this number and added to
-COUNTER_GAP.  A later restore of the same state then starts at a higher revision, even with a wrong
-clock.  The division keeps repeated restores from using up the range of revisions."""
+"""When COUNTER_GAP is used, the clock-based revision divided by this number is added on top.  This
+way, restoring the same state again later gives a higher revision, even if the clock is behind.  The
+division keeps repeated restores from using up the range of revisions."""
 
 
 def require_finished(directory: DataDirectory) -> None:
@@ -68,9 +68,8 @@ def finish(directory: DataDirectory, address: str, keep_owners: bool = False) ->
     """Make the node at ``address`` ("host:port") the only member, and sync the change to disk.
 
     Every log entry must already be applied to the state.  If ``keep_owners`` is true, locks and
-    partitions keep their owners.  That is only safe if no cluster has advanced beyond this state.
-
-    Raises StoreFailed if a write fails.
+    partitions keep their owners.  That is only safe if this state includes the old cluster's last
+    write.  Raises StoreFailed if a write fails.
     """
     identity = directory.identity
     state = directory.state

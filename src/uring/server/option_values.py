@@ -32,8 +32,8 @@ _UNITS: dict[str, tuple[str, str, Callable[[str, str], float]]] = {
     "mb": ("MiB", *_SIZE),
     "bytes": ("bytes", *_SIZE),
 }
-"""Maps the suffix of an option's name, such as "ms", to a tuple of: the default unit, the help text
-for values with an explicit unit, and the parser for such values."""
+"""Maps the suffix of an option's name, such as "ms", to (default unit, help text, parser).  The
+help text and the parser are for values that include a unit, such as "2s"."""
 
 
 @frozen
@@ -79,7 +79,7 @@ class Integer:
 def listening_address(option: str, text: str, example: str) -> str:
     """Validate an address to listen on, and return it as host:port or an endpoint string."""
     kind, _, rest = text.partition(":")
-    # Don't treat "host:..." as an endpoint string, because only clients can use that type.
+    # "host:..." is an endpoint type for connecting, not for listening, so exclude it.
     if kind in ENDPOINT_KINDS - {"host"} and rest:
         return text
     if kind.lower() == "https" and rest.startswith("//"):

@@ -171,7 +171,10 @@ _OPTIONS = {
 
 
 def _with_source(problem: str, configured: Sequence[Argument]) -> str:
-    """Prefix an error message with the config file line or variable that set the bad option."""
+    """Prefix an error message with the place where the invalid option was set.
+
+    That place is a line of the config file or an environment variable.
+    """
     for name in re.findall(r"--([a-z-]+)", problem.partition(": write")[0]):
         found = [each for each in configured if each.name == name]
         # A list option has one Argument per value.  Pick the value that the error message quotes.
@@ -342,7 +345,11 @@ class Options(usage.Options):
         )
 
     def _complete_cluster(self) -> None:
-        """Add the initial members as peers, and default TLS endpoints to the peer certificate."""
+        """Apply the options that ``uring init`` generates.
+
+        The initial members become peers.  TLS endpoints without a certificate use the peer
+        certificate.
+        """
         for name in ("endpoint", "http", "etcd"):
             self[name] = with_certificate(self[name], self["peer-cert"], self["peer-key"])
         try:

@@ -142,9 +142,9 @@ class Process(ApiService):
         exit_after(STOP_SECONDS, 1)
 
     def _progress(self) -> int:
-        """Return a counter that keeps increasing while useful work blocks the reactor.
+        """Return a counter that the watchdog uses to tell a long operation from a hang.
 
-        The watchdog uses it to tell a long operation from a hang.
+        Subclasses increase the counter while useful work blocks the reactor.
         """
         return 0
 

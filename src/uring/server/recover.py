@@ -55,15 +55,15 @@ def copy_directory(path: Path) -> Path:
     Raises OSError if copying fails, after removing the incomplete copy.
     """
     owner = path.stat()
-    # Under systemd, the data directory can be a symlink into a directory that other users can't
-    # enter.  Resolve the link so that the copy is also created inside that protected directory.
+    # Under systemd, the data directory can be a symlink into a private directory.  Resolve the
+    # link, so that the copy is created in that directory too and stays hidden from other users.
     real = path.resolve() if path.is_symlink() else path
     copy = real.with_name(f"{real.name}.backup-{time.strftime('%Y%m%dT%H%M%S')}")
     partial = copy.with_name(f"{copy.name}.partial")
     try:
         shutil.copytree(path, partial)
-        # Set the mode explicitly, because an earlier release may have created the original
-        # directory with different permissions.
+        # Don't inherit the original directory's permissions, which an earlier release may have set
+        # differently.
         partial.chmod(DIRECTORY_MODE)
         for each in (partial, *partial.rglob("*")) if os.geteuid() == 0 else ():
             os.chown(each, owner.st_uid, owner.st_gid)
@@ -109,8 +109,8 @@ def apply_log(directory: DataDirectory) -> int:
     """Apply every log entry, and return the last index.
 
     Entries that aren't known to be committed are applied too, because the leader may have committed
-    them and been lost before telling this node.  Membership changes are skipped, because the
-    membership is about to be replaced.  Only the cluster version that they carry is applied.
+    them and failed before telling this node.  The membership is about to be replaced, so membership
+    entries are skipped, except for the cluster version that they contain.
     """
     machine = StateMachine()
     state = directory.state
@@ -181,8 +181,8 @@ def recover_node(path: Path, node_id: int, advertise: str | None) -> Path:
         parse(advertise)
     if has_format_1(path):
         return _convert(path, node_id, advertise)
-    # Opening the directory fails if its node is still running.  Close the directory again before
-    # copying it, so that the copy is consistent.
+    # Check that the node has stopped: opening the directory fails if it hasn't.  Close the
+    # directory again before copying it, so that the copy is consistent.
     with opened(path, node_id):
         pass
     copy = copy_directory(path)
@@ -210,7 +210,7 @@ def _convert(path: Path, node_id: int, advertise: str | None) -> Path:
 
 
 def warning(path: Path, node_id: int) -> str:
-    """Return the text that shows the node's last log entry and warns of what a recovery does."""
+    """Return a warning about the effects of recovery, including the node's last log entry."""
     if has_format_1(path):
         from uring.raft_node.format1 import directories
 

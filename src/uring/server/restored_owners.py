@@ -94,24 +94,27 @@ class _Replacement:
         self._new_leases[lease.id] = granted.id
 
     def store_again(self, item: KeyValue) -> None:
-        """Attach a revoked lease's key to the placeholder lease, with a new fencing token."""
+        """Move a key from a revoked lease to that lease's replacement.
+
+        Rewriting the key gives it a new fencing token.
+        """
         lease = self._new_leases[item.lease]
         if is_worker_key(item.key):
             return
         self._put(item.name, item.value, lease)
         name = item.key.rpartition(b"/")[0]
         if is_lock_key(item.key, item.lease) and not is_in_queue(name, item.key, lease):
-            # The key is an etcd client's lock key.  uring's clients only respect such a key if its
-            # name contains the ID of its lease.  The name still has the revoked lease's ID, so add
-            # a second key that is named after the placeholder lease.
+            # This lock is held by an etcd client. uring's clients ignore such a key unless its name
+            # contains the ID of the lease it is attached to.  After the move to the placeholder
+            # lease, the name no longer matches, so add a second key whose name does.
             self._put(CLIENT + lock_key(name, lease), item.value, lease)
 
     def claim_again(self, item: KeyValue) -> None:
         """Recreate a worker's claim on a timer, so that the claim's old fencing token is rejected.
 
-        The new claim is also newer than the worker's recreated key, so the claim stays valid for as
-        long as that key exists.  If the claim occupies a concurrency slot, the slot's key is
-        recreated too, because it must have the same revision as the claim.
+        A claim is only valid if it is newer than its worker's key, so call this after that key has
+        been recreated.  If the claim occupies a concurrency slot, the slot's key is recreated too,
+        because it must have the same revision as the claim.
         """
         if (claim := ClaimInfo.decode(item.value)) is None:
             return

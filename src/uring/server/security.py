@@ -93,8 +93,8 @@ def secure(settings: Settings, reactor: Any) -> Security:
     for endpoint in settings.endpoints:
         files = listener(reactor, endpoint).files if endpoint.startswith("ssl:") else None
         if files is not None:
-            # List HTTP/1.1 before HTTP/2 in ALPN.  A client that offers both protocols wants etcd's
-            # JSON API, because gRPC clients offer only HTTP/2.
+            # Prefer HTTP/1.1 to HTTP/2 in ALPN. gRPC clients offer only HTTP/2, so a client that
+            # offers both wants etcd's JSON API, which is served over HTTP/1.1.
             http2 = (b"h2",) if endpoint == settings.etcd else ()
             files = evolve(files, authorities=settings.client_ca)
             https[endpoint] = ClientTls(files, (b"http/1.1", *http2), endpoint == settings.http)

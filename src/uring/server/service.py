@@ -270,7 +270,10 @@ class NodeService(ApiService):
             await thread.stop().addTimeout(ARCHIVE_STOP_SECONDS, self.reactor)
 
     async def _stop_node(self, node: Node) -> None:
-        """Hand over leadership and finish in-flight commands, then fail any remaining requests."""
+        """Hand over leadership, wait briefly for in-flight commands, and then stop the node.
+
+        Any requests that are still pending fail.
+        """
         handing_over = node.hand_over()
         handing_over.addTimeout(HAND_OVER_SECONDS, self.reactor).addErrback(lambda failure: None)
         await handing_over

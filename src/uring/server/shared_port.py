@@ -47,7 +47,8 @@ class ProtocolDetector(Protocol):
         self._address = address
         self._received = b""
         self._is_queued = False
-        """Whether this client connection is paused until the reactor has time to accept it."""
+        """Whether this connection is paused until other clients leave the reactor time to
+        serve it."""
 
     def connectionMade(self) -> None:
         factory = self._factory

@@ -1,4 +1,4 @@
-"""Builds the shell commands for starting a node that appear in messages to operators."""
+"""Builds the shell commands that messages show to tell an operator how to start a node."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def start_command(words: Sequence[str]) -> str:
 def twist_uring() -> str:
     """Return a form of the ``twist uring`` command that works in the user's shell.
 
-    ``uv tool`` and ``pipx`` only put ``uring`` on the PATH, and a ``twist`` from another
-    environment wouldn't find the plugin.
+    The plain command doesn't always work.  ``uv tool`` and ``pipx`` don't put ``twist`` on the
+    PATH, and a ``twist`` from another environment wouldn't find the plugin.
     """
     own = Path(sysconfig.get_path("scripts"), "twist")
     found = shutil.which("twist")

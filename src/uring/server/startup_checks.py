@@ -68,7 +68,10 @@ def open_data(settings: Settings) -> DataDirectory:
 
 
 def conversion_problem(path: Path, node_id: int) -> str | None:
-    """Return why converting a format 1 directory would fail, or None.  Changes no files."""
+    """Return why converting a data directory from the old format 1 would fail, or None.
+
+    No files are changed.
+    """
     if not has_format_1(path):
         return None
     from uring.raft_node.format1 import directories
@@ -126,7 +129,8 @@ def problems(
 def backup_problem(settings: Settings) -> str | None:
     """Return why backups would fail, or None.  A failure here doesn't prevent startup.
 
-    The check starts a backup under a name that no node uses, then discards it.
+    The check starts a trial backup and discards it.  The trial's name can't clash with a real
+    backup.
     """
     if settings.backup_dir is None:
         return None
@@ -170,8 +174,8 @@ class _Checks:
 
     def certificates(self) -> None:
         security = secure(self.settings, self.reactor)
-        # Ignore the ValueError for an address that can't be advertised, because a separate check
-        # reports it.
+        # ValueError means that the node's address can't be advertised.  Ignore it here, because a
+        # separate check reports that problem.
         with suppress(ValueError):
             for objection in objections(self.settings, security):
                 (self.problems.append if objection.is_certain else self.warn)(objection.text)
@@ -217,7 +221,10 @@ class _Checks:
         ports.append(listen(self.reactor, endpoint, Factory()))
 
     def _listens(self, process: Process, endpoint: str) -> bool:
-        """Return whether ``process`` listens on ``endpoint``, as far as this user can see."""
+        """Return whether ``process`` listens on ``endpoint``.
+
+        If the listener's process can't be identified (its PID is 0), assume that it is ``process``.
+        """
         address = listening(endpoint)
         if address is None:
             return True

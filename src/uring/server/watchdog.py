@@ -1,6 +1,6 @@
 """A thread that exits the process if the reactor hangs.
 
-Without it, the kernel would keep accepting connections and clients would wait forever for a
+The kernel keeps accepting connections for a hung process, so its clients would wait forever for a
 response.  The reactor can hang if the log pipe is full, or if a disk read never returns.
 """
 
@@ -29,9 +29,10 @@ class Watchdog(TimerService):
     """Calls ``on_hang`` if the reactor makes no progress for ``checks`` consecutive checks.
 
     The watchdog counts checks rather than elapsed time, so that a suspended process isn't mistaken
-    for a hung one.  A blocked reactor isn't considered hung while the ``progress`` counter
-    increases.  That happens when the node applies a very large log entry, which earlier releases
-    could write.
+    for a hung one.
+
+    Applying a very large log entry, which earlier releases could write, blocks the reactor for a
+    long time.  This doesn't count as a hang as long as the ``progress`` counter keeps increasing.
     """
 
     def __init__(

@@ -61,7 +61,7 @@ def is_about_the_node(request: Any) -> bool:
 
 @frozen(eq=False)
 class TokenRoutes:
-    """A view of the engine that enforces one token's permissions, and the routes that use it."""
+    """An engine wrapper that enforces one token's permissions, and the routes that use it."""
 
     guard: Guard
     keys: Keys
@@ -94,8 +94,8 @@ class Authenticator:
     def authenticate_request(self, request: Any) -> TokenRoutes:
         """Return the routes for ``request``, based on its token or client certificate.
 
-        Raises Unauthorized if credentials are required but missing.  A token is checked as in
-        :meth:`authenticate`, which raises the same errors.
+        Raises Unauthorized if credentials are required but missing.  If the request has a token,
+        this can also raise any error that :meth:`authenticate` raises.
         """
         if request.path in PUBLIC or (request.path == STATUS and not self.engine.is_member):
             return self.public
@@ -126,9 +126,10 @@ class Authenticator:
     def authenticate_header(
         self, authorization: str | None, address: str, transport: Any = None
     ) -> TokenRoutes:
-        """Return the routes for an Authorization header, or for the certificate if it is None.
+        """Return the routes for the token in an Authorization header.
 
-        Raises the same errors as :meth:`authenticate`.
+        Without a header, the client's certificate is used instead.  Raises the same errors as
+        :meth:`authenticate`.
         """
         if authorization is None or not self.engine.access.required:
             return self.authenticate_certificate(certificate_name(transport))

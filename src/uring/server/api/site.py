@@ -144,8 +144,8 @@ class UringSite(Site):
         self.channels: set[UringChannel] = set()
         self.overflow = OverflowFactory(self)
         self.now: float = self.clock.seconds()
-        """The time at which :meth:`_sweep` last checked the timeouts.  Connections use it as the
-        current time, because it is precise enough for long timeouts."""
+        """A cached current time, which :meth:`_sweep` updates.  It is precise enough for the
+        connections' long timeouts."""
         self._heads: dict[int, bytes] = {}
         """The cached status line and common headers for each status code.  Cleared every second."""
         self._sweeping: Any = None

@@ -24,8 +24,8 @@ def unquote(text: str) -> str:
 def clean(value: str) -> str:
     """Strip quotes and whitespace from a variable's value, unless it is the path of existing data.
 
-    Releases up to 0.4 used the raw value, and so created directories with quotes in their names.
-    Unquoting such a path would make the node start empty, ignoring its existing data.
+    Releases up to 0.4 didn't strip quotes, so they may have created a data directory with quotes in
+    its name.  Unquoting that path would make the node ignore its data and start empty.
     """
     plain = unquote(value)
     return value if plain != value and holds_data(os.path.expanduser(value)) else plain

@@ -1,4 +1,4 @@
-"""Escapes users' text, so that a terminal shows control characters instead of obeying them."""
+"""Escapes control characters in user-supplied text, so that it is safe to print to a terminal."""
 
 from __future__ import annotations
 
@@ -21,5 +21,5 @@ def printable(text: str) -> str:
 
 
 def printable_json(text: str) -> str:
-    """Escape the control characters that JSON allows in strings, without changing the data."""
+    """Escape the control characters left in the JSON ``text``.  It decodes to the same data."""
     return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)

@@ -72,7 +72,10 @@ def expand(path: PathName) -> str:
 
 
 def holds_data(path: str) -> bool:
-    """Return whether ``path`` is a file, or a directory that is not known to be empty."""
+    """Return whether ``path`` is a file or a non-empty directory.
+
+    A directory that cannot be listed counts as non-empty.
+    """
     try:
         return os.path.isfile(path) or (os.path.isdir(path) and bool(os.listdir(path)))
     except OSError:
@@ -209,7 +212,7 @@ def place_after(text: str, line: int = 1, column: int = 1) -> tuple[int, int]:
 
 
 def _read(stream: IO[bytes], name: str, size: int) -> bytes:
-    """Read up to ``size`` bytes, without blocking until a pipe has delivered all of them."""
+    """Read up to ``size`` bytes.  For a pipe, return as soon as any data is available."""
     try:
         return bytes(getattr(stream, "read1", stream.read)(size))
     except OSError as error:

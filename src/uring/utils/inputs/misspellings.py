@@ -27,7 +27,10 @@ _FOR_CHILDREN = "ATTEMPT DUE LOCK_KEY LOCK_TOKEN PARTITIONS RUN_ID TESTING WITNE
 VARIABLES = frozenset(
     PREFIX + name for name in f"{_OF_CLIENTS} {_OF_NODES} {_FOR_CHILDREN}".split()
 )
-"""All known variables.  Node and client variables are combined, as they are often set together."""
+"""All known variables.
+
+Nodes and clients often share an environment, so neither warns about the other's variables.
+"""
 _OF_KUBERNETES = re.compile(r"URING_(\w+_)?(SERVICE_(HOST|PORT\w*)|PORT(_\d+_\w+)?)")
 """Variables that Kubernetes sets in every pod if a service's name begins with "uring"."""
 _MISTAKEN_FOR = {"URING_CONFIG": "URING_SETTINGS"} | {

@@ -65,8 +65,8 @@ class FairShare:
         self._depth -= 1
         if not self._depth:
             self._spent += self._clock.seconds() - self._began
-            # Schedule a reset of the time budget only once half of it is spent.  This saves a
-            # delayed call in every short reactor iteration, whose times simply add up until then.
+            # Resetting the time budget costs a delayed call, so don't do it in every reactor
+            # iteration.  Let short iterations add up until half of the budget is spent.
             if self._spent >= ITERATION_SECONDS / 2:
                 self._schedule()
 

@@ -21,8 +21,8 @@ def write_now(transport: Any, data: bytes) -> None:
     Twisted's buffer as usual, as does all data for transports other than plain TCP.
     """
     if (
-        # Check the type, because a wrapper such as TLS also exposes the attributes below, by
-        # forwarding them to the underlying connection.
+        # Check the type first.  A wrapper such as TLS forwards attribute lookups to the underlying
+        # connection, so it could pass the checks below.
         isinstance(transport, Connection)
         and not transport.TLS  # writing directly would bypass encryption
         and transport.dataBuffer == b""
@@ -33,7 +33,9 @@ def write_now(transport: Any, data: bytes) -> None:
         try:
             data = data[transport.socket.send(data) :]
         except OSError:
-            pass  # Twisted retries if the buffer is full, and closes the connection on other errors
+            # Fall back to Twisted, which retries later or closes the connection, depending on the
+            # error.
+            pass
         else:
             if not data:
                 return

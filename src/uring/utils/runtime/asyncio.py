@@ -147,8 +147,9 @@ class AsyncioRuntime(Runtime):
     def at_end(self, close: Callable[[], Awaitable[None]]) -> object:
         """Arrange for ``close()`` to be awaited when the loop shuts down.
 
-        ``close`` is called from the ``finally`` clause of an async generator, because
-        ``asyncio.run`` closes all such generators after the tasks have finished.
+        ``asyncio.run`` closes all async generators after the tasks have finished.  An async
+        generator that awaits ``close()`` in its ``finally`` clause therefore works as a shutdown
+        hook.
         """
 
         async def lasting() -> AsyncIterator[None]:

@@ -246,8 +246,9 @@ class Runtime(ABC):
     def stopped_by_sigterm(self, stop: Callable[[], None]) -> AbstractContextManager[None]:
         """Return a context manager that calls ``stop`` on SIGTERM.
 
-        The process does not exit until the ``with`` block has finished.  Enter the block before a
-        coroutine's first ``await``, while the coroutine is still running in the caller's thread.
+        The process does not exit until the ``with`` block has finished.  Enter the block before the
+        coroutine's first ``await``, because the rest of the coroutine may run in a thread that
+        cannot install signal handlers.
         """
 
     def uniform(self, low: float, high: float) -> float:

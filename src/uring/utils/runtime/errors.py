@@ -107,8 +107,8 @@ def etcd_unreachable(reasons: str) -> Unreachable:
 def is_about_etcd(error: Exception) -> bool:
     """Return whether ``error`` came from :func:`etcd_unreachable`.
 
-    The message is compared, because an error that was sent in a reply has nothing else that
-    distinguishes it from other Unreachable errors.
+    This checks the message, because an error decoded from a reply looks like any other Unreachable
+    error apart from its text.
     """
     return isinstance(error, Unreachable) and str(error).startswith(_NO_MEMBER)
 
@@ -159,8 +159,8 @@ def standard_tls_failure(endpoint: str, cause: BaseException | None) -> TlsFaile
 def refused_certificate(endpoint: str, cause: BaseException | None) -> TlsFailed | None:
     """Return a TlsFailed error if ``cause`` shows that the client's certificate was rejected.
 
-    With TLS 1.3, the client learns of the rejection only on its first read, so the failure looks
-    like a lost response.  In fact, the node has not seen the request.
+    With TLS 1.3, the client only learns of the rejection when it reads the first response.  This
+    looks like a lost response, although the node has never processed the request.
     """
     found = standard_tls_failure(endpoint, cause)
     return found if isinstance(found, CertificateRefused) else None

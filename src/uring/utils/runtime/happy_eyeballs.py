@@ -16,10 +16,10 @@ DELAY_SECONDS = 0.25
 """The delay before the next attempt starts, as recommended by RFC 8305."""
 HEDGE_SECONDS_MAX = 2.0
 STEP_SECONDS = 0.05
-"""The delays between attempts are counted in steps of this length (see :class:`StepTimer`).
+"""The tick length of the :class:`StepTimer` that measures the delays between attempts.
 
-This makes a delay longer when the event loop lags.  That is intended: an overloaded process may
-simply not have read its responses yet, and further attempts would only add to its load.
+Ticks arrive late when the event loop lags, so the delays grow.  That is intended: an overloaded
+process may not have read its responses yet, and further attempts would only add to its load.
 """
 
 
@@ -78,9 +78,9 @@ async def hedge(
 ) -> T:
     """Await ``attempt()``, starting backup attempts while it hangs, and return the first result.
 
-    The first backup attempt starts after ``delay`` seconds.  Each further backup attempt cancels
-    the previous backup, and the delay between them doubles up to HEDGE_SECONDS_MAX.  If a backup
-    attempt raises Unavailable, the error is ignored.
+    The first backup starts after ``delay`` seconds.  If the backup hangs too, it is replaced by a
+    new one, and the delay doubles each time up to HEDGE_SECONDS_MAX.  If a backup raises
+    Unavailable, the error is ignored.
     """
     running = _Attempts(runtime, discard)
     try:

@@ -32,7 +32,10 @@ def has_gevent_without_threads() -> bool:
 
 
 def for_threads(module: ModuleType, name: str) -> Any:
-    """Return ``module.name``, bypassing gevent's patch if it would not work across threads."""
+    """Return a version of ``module.name`` that works across native threads.
+
+    If gevent is in use but hasn't patched threads, this is the original, unpatched object.
+    """
     if has_gevent_without_threads():
         return sys.modules["gevent.monkey"].get_original(module.__name__, name)
     return getattr(module, name)

@@ -8,9 +8,9 @@ from typing import NamedTuple, Protocol
 CONNECT_SECONDS = 3.0
 """The connection timeout.  It is needed because a powered-off machine never responds."""
 READ_SECONDS = 0.1
-"""The extra time to wait for data after a timeout has expired while this process was paused.
+"""The grace period after a timeout that expired while this process was paused.
 
-It lets the process read a response that arrived during the pause.
+A response may have arrived during the pause, and the process needs this time to read it.
 """
 
 

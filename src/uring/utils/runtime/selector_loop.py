@@ -87,7 +87,8 @@ class SelectorLoop:
         There is normally only one, but an exiting thread can briefly overlap with its successor.
         """
         self._starting: set[threading.Thread] = set()
-        """Threads that are still starting, and so must not take the mutex (see :meth:`call`)."""
+        """Threads that are still starting.  They could deadlock if they took the mutex (see
+        :meth:`call`)."""
         self._is_running = False
         self._lacks_thread = False
         self._gives_up_at = math.inf
@@ -98,8 +99,8 @@ class SelectorLoop:
     def call(self, function: Callable[[], T]) -> T:
         """Call ``function`` while holding the mutex, and then run the callbacks that are ready.
 
-        This method takes a function because a context manager would be unsafe.  If a signal handler
-        raised an exception at the start of its ``__exit__``, the mutex would never be released.
+        Don't turn this method into a context manager.  A signal handler could raise an exception at
+        the start of ``__exit__``, and the mutex would then never be released.
         """
         if self._is_starting():
             # The garbage collector has called a finalizer in a thread that is still starting.
@@ -118,7 +119,9 @@ class SelectorLoop:
                     self._run_ready()
             finally:
                 self._is_busy = False
-                if self._ready:  # a signal interrupted us, so let the background thread finish
+                # If a signal interrupted _run_ready(), wake the background thread to run the
+                # remaining callbacks.
+                if self._ready:
                     self._ring()
 
     def _run_ready(self) -> None:
@@ -149,8 +152,8 @@ class SelectorLoop:
         """At interpreter shutdown, reset the loop so that it works without the other threads.
 
         The interpreter stops those threads at an arbitrary point, possibly while they hold the
-        mutex.  If a thread was stopped inside :meth:`call`, the loop remains marked as busy, so
-        that callers get an error instead of waiting for it.
+        mutex, so the mutex is replaced.  ``_is_busy`` is deliberately not reset: if a thread was
+        stopped inside :meth:`call`, later callers get an error instead of waiting forever.
         """
         if sys.is_finalizing() and self._gives_up_at == math.inf:
             self._gives_up_at = monotonic() + EXIT_SECONDS
@@ -166,9 +169,8 @@ class SelectorLoop:
         """
         if not (self._lacks_thread or self._blocks_greenlets):
             if threading.get_ident() == threading.main_thread().ident:
-                # Wake up periodically to let signal handlers run.  If a signal arrives just before
-                # the wait, or is delivered to another thread, Python runs its handler only after
-                # the wait.
+                # Wait in short intervals.  If a signal arrives just before a wait, or is delivered
+                # to another thread, Python doesn't run the signal handler until that wait is over.
                 while timeout > _SIGNAL_SECONDS:
                     if ended.acquire(timeout=_SIGNAL_SECONDS):
                         return
@@ -277,7 +279,8 @@ class SelectorLoop:
             self._ring()
 
     def _ring(self) -> None:
-        with suppress(OSError):  # the buffer is full of wake-ups, or this is a forked child
+        # The send fails if enough wake-ups are already pending, or in a forked child.
+        with suppress(OSError):
             self._bell.send(b"!")
 
     def _woken(self, events: int) -> None:

@@ -25,9 +25,8 @@ class _Handler:
             stop()
         if callable(self.replaced):
             self.replaced(number, frame)
-        # No work is running, so this handler should be gone, but other code such as a web server
-        # has saved and reinstalled it.  Restore the original signal action, and raise the signal
-        # again.
+        # The work has finished, but other code, such as a web server, has saved this handler and
+        # reinstalled it.  Restore the original signal action and raise the signal again.
         elif not stops:
             signal.signal(number, self.replaced)
             signal.raise_signal(number)

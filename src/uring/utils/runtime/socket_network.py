@@ -38,7 +38,10 @@ class SocketNetwork(Connector):
         return await self._attach(sock, receiver)
 
     async def _in_thread(self, function: Callable[[], T], discard: Callable[[T], object]) -> T:
-        """Call ``function`` in a thread.  On cancellation, pass its result to ``discard``."""
+        """Call ``function`` in a thread, and return its result.
+
+        If the caller is cancelled, the thread keeps running, and ``discard`` cleans up the result.
+        """
         returned: Future[T] = self._runtime.future()
         results: list[T] = []
 

@@ -9,10 +9,11 @@ from uring.utils.runtime.base import Runtime
 
 
 class StepTimer:
-    """Calls ``function`` after ``seconds``, counted in steps of at most ``step`` seconds.
+    """Calls ``function`` after ``seconds``, not counting most of the time the process is paused.
 
-    If the process is paused, for however long, the pause counts as only one step.  After the pause,
-    the process can therefore read the responses that arrived meanwhile, instead of timing out.
+    The timer waits in steps of at most ``step`` seconds, and a pause of any length counts as one
+    step.  A resumed process can therefore read the responses that have arrived, instead of timing
+    out.
     """
 
     def __init__(

@@ -15,9 +15,9 @@ IDLE_SECONDS = 1.0
 class ReusedThreads:
     """An unbounded thread pool, in which work never waits for a free thread.
 
-    Idle threads are kept for a while, because starting a thread takes longer than a short job.  The
-    threads share one queue, so a single thread can run several short jobs in a row without a thread
-    switch for each.
+    Idle threads are kept for a while, because starting a thread takes longer than a short job.  All
+    threads take jobs from one queue, so a thread that finishes a job can run the next one without a
+    context switch.
     """
 
     def __init__(self, in_new_thread: InThread) -> None:

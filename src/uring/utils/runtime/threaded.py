@@ -30,7 +30,7 @@ The wait is limited because such a coroutine may never finish.
 _loops: dict[int, SelectorLoop] = {}
 """The event loop, keyed by process ID so that a forked child never uses its parent's loop.
 
-A fork hook alone would not be enough, because some servers fork without running Python's hooks.
+Resetting the loop in a fork hook isn't enough, because some servers fork without running the hooks.
 """
 
 
@@ -151,14 +151,14 @@ class _ThreadedNetwork(SocketNetwork):
 
 
 class _Token:
-    """An object whose garbage collection triggers a ``weakref.finalize`` callback."""
+    """A sentinel object.  ``weakref.finalize`` runs a callback when it is garbage collected."""
 
 
 class ThreadedRuntime(Runtime):
     """The blocking client's runtime.
 
-    ``present`` converts an internal asynchronous object to the blocking wrapper that a user's
-    function receives.
+    The client's internal objects are asynchronous.  Before such an object is passed to a user's
+    function, ``present`` is called to wrap it in a blocking interface.
     """
 
     Cancelled = _Cancelled
@@ -218,8 +218,8 @@ class ThreadedRuntime(Runtime):
     def _run_in_thread(self, run: Callable[[], None]) -> None:
         """Start ``run`` in a new thread.
 
-        During interpreter shutdown, no thread can be started, so ``run`` is dropped.  Another
-        process then takes over the work.
+        During interpreter shutdown, no thread can be started, so ``run`` is never called.  This
+        process is exiting anyway, and another process will take over its jobs.
         """
         process_loop().start_thread(run)
 
@@ -275,7 +275,9 @@ def run(
             tasks.append(_Task(loop, work, end))
 
     def cancel() -> None:
-        begin()  # start the work first: it may release a lock, which must not be skipped
+        # Start the work even though it is about to be cancelled.  The work may be releasing a lock,
+        # and that must not be skipped.
+        begin()
         loop.call_soon(tasks[0].cancel)
 
     def end(result: Any, error: BaseException | None) -> None:
@@ -297,7 +299,8 @@ def run(
     except BaseException:
         if (is_intact or tasks) and loop is process_loop():
             loop.call_from_thread(cancel)
-            if not outcome:  # work that was interrupted midway may never finish
+            # Limit the wait if a signal interrupted the work midway, because it may never finish.
+            if not outcome:
                 loop.wait(ended, math.inf if is_intact else _BROKEN_SECONDS)
             if undo is not None and outcome and outcome[1] is None:
                 run(undo(), protected=True)

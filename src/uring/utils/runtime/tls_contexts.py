@@ -1,6 +1,7 @@
 """Builds a client's TLS context from its files: the trusted CAs and its own certificate.
 
-This module must use only the standard library, because the client's witness subprocess imports it.
+This module must use only the standard library, because a helper subprocess of the client (the
+witness) imports it.
 """
 
 from __future__ import annotations
@@ -50,7 +51,8 @@ def _present(context: ssl.SSLContext, certificate: str, key: str) -> None:
         try:
             context.load_cert_chain(certificate_path, key_path, refuse_password)
         except ssl.SSLError as error:
-            _trusting(certificate)  # raises if the certificate file, not the key, is invalid
+            # Find out which file is invalid.  This call raises if it is the certificate.
+            _trusting(certificate)
             if b"PRIVATE KEY" not in read_pem(key):
                 cause = "contains no PEM private key; name its file (key=, --key)"
             else:

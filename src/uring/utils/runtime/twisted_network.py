@@ -32,8 +32,8 @@ class TwistedNetwork(Connector):
     async def _look_up(self, host: str, port: int) -> list[Address]:
         """Return the addresses of ``host``.
 
-        An IP address is not passed to the resolver, whose thread pool may be blocked by hanging
-        lookups.
+        If ``host`` is already an IP address, skip the resolver, because hanging lookups may be
+        blocking its thread pool.
         """
         hosts = [host] if isIPAddress(host) or isIPv6Address(host) else await self._resolve(host)
         if not hosts:
@@ -43,8 +43,8 @@ class TwistedNetwork(Connector):
         ]
 
     async def _resolve(self, name: str) -> list[str]:
-        # Encode the name only to raise UnicodeError if it is invalid.  Twisted's resolver would hit
-        # the same error, but would then never return a result.
+        # Raise UnicodeError early if the name is invalid.  Given such a name, Twisted's resolver
+        # would never return a result.
         name.encode("idna")
         hosts: list[str] = []
         complete: Future[list[str]] = self._runtime.future()

@@ -1,8 +1,8 @@
 """Authentication for the etcd API.
 
 uring has tokens instead of users.  A client logs in with any user name and a uring token as the
-password.  The login returns the same token, which the client then sends with every call.  A client
-that sends no token gets the role that is assigned to its TLS certificate.
+password.  The node returns that uring token as etcd's auth token, which the client then sends with
+every call.  A client that sends no token gets the role that is assigned to its TLS certificate.
 """
 
 from __future__ import annotations

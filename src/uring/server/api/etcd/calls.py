@@ -26,7 +26,8 @@ shorter gives up first and tries another node."""
 async def _catch_up(login: Login, method: Method) -> None:
     """Wait until this node knows the latest tokens, unless ``method`` works without a quorum.
 
-    A call that only concerns this node is authenticated with the tokens that the node already has.
+    Catching up needs a quorum, so a call that only concerns this node skips the wait.  Such a call
+    is authenticated with the tokens that the node already has.
     """
     engine = login.authenticator.engine
     is_local = (

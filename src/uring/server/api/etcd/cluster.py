@@ -76,9 +76,8 @@ async def member_list(engine: Engine, request: m.MemberListRequest) -> m.Members
 async def members(engine: Engine) -> tuple[m.Member, ...]:
     """Return the members that this node knows about.
 
-    If this node is a member and has a leader, first wait until its own client URL is published.
-    The list must include that URL, because clients may replace their endpoints with the listed
-    URLs.
+    Clients may replace their endpoints with the listed URLs, so the list must include this node's.
+    If this node is a member and has a leader, first wait until its client URL is published.
     """
     own_id = engine.position().node_id
     while own_id not in (urls := _client_urls(engine)):
@@ -160,7 +159,7 @@ async def remove(engine: Engine, request: m.MemberRequest) -> m.MembersResponse:
 async def update_member(engine: Engine, request: m.MemberUpdateRequest) -> m.MembersResponse:
     """Validate a MemberUpdate request, but don't change the member's address.
 
-    No change is needed, because a member announces its new address itself when it restarts.
+    In uring, a member announces its new address when it restarts, so there is nothing to update.
     """
     await engine.catch_up()
     _address(request.peerURLs)

@@ -41,8 +41,8 @@ class KnownError(EtcdError):
     """The base class for errors that etcd itself defines.
 
     Constants such as EMPTY_KEY are subclasses, not instances, so that each ``raise`` creates a new
-    exception.  An exception's traceback references every frame that it passed through.  A
-    module-level instance would therefore keep those frames, and their requests, in memory forever.
+    exception.  A shared module-level instance would leak memory: its traceback would keep every
+    frame that it passed through alive, along with the requests in those frames.
     """
 
     content: ClassVar[tuple[Code, str]]
@@ -116,7 +116,7 @@ _CODES: dict[type[UringError], Code] = {
 def translate(error: Exception) -> EtcdError:
     """Convert ``error`` to an EtcdError, keeping its message if etcd has no equivalent.
 
-    Call this from an ``except`` block, because unexpected errors are logged with their traceback.
+    Call this from an ``except`` block, so that it can log an unexpected error's traceback.
     """
     if isinstance(error, EtcdError):
         return error

@@ -100,8 +100,8 @@ class GrpcCall(Stream):
         self._buffer = bytearray()
         """Received data that doesn't form a complete message yet."""
         self._renewals: dict[int, deque[int]] = {}
-        """The pending keep-alive requests for each lease ID.  A request is represented by the value
-        that the ``connection.reads`` counter had when the request arrived."""
+        """The unanswered keep-alive requests, by lease ID.  Only each request's arrival time is
+        stored, measured by the ``connection.reads`` counter."""
         self._is_opening = self._method is not None and self._method.open is not None
         """Whether ``_receiver``, the handler of a streaming call, is still being created.  Requests
         are buffered until it is ready."""
@@ -264,8 +264,8 @@ class GrpcCall(Stream):
             if isinstance(result, Failure):
                 waiting = result.throwExceptionIntoGenerator(work)
             else:
-                # ``result`` doesn't have to be sent, because the coroutine reads it directly from
-                # the Deferred that it awaited.
+                # Send None instead of ``result``.  The resumed coroutine reads the result from the
+                # Deferred that it awaited.
                 waiting = work.send(None)
         except StopIteration:
             self._finished(None)
@@ -285,8 +285,8 @@ class GrpcCall(Stream):
         """Renew a lease, and answer all keep-alive requests that arrived before the renewal began.
 
         etcd's client resends a keep-alive twice a second until it gets a response, so duplicates
-        pile up during a failover.  With many clients, performing a separate renewal for each
-        duplicate would make the backlog grow without limit.
+        pile up during a failover.  The duplicates share one renewal.  Otherwise, with many clients,
+        the backlog would grow without limit.
         """
         waiting = self._renewals[request.ID] = deque([self.connection.reads])
         while waiting and not self.is_ended:
@@ -337,9 +337,8 @@ class GrpcCall(Stream):
     ) -> None:
         """Send one message that consists of ``pieces``.
 
-        With ``is_paced``, wait for the client to read each piece before writing the next piece.
-        The pieces that are held back this way don't count toward the connection's limit on unsent
-        bytes.
+        With ``is_paced``, wait whenever the client falls behind, instead of queuing all pieces.  A
+        large message then doesn't use up the connection's limit on unsent bytes.
         """
         headers, self._headers = self._headers, b""
         pieces[0] = b"\0%b%b" % (sum(map(len, pieces)).to_bytes(4), pieces[0])
@@ -350,8 +349,8 @@ class GrpcCall(Stream):
             if self.full and is_paced:
                 self._readable = Deferred()
                 await self._readable
-            # Let the reactor serve other clients between pieces.  That isn't necessary while the
-            # stream is full, because write() then only queues the piece.
+            # Let the reactor serve other clients between pieces.  Skip this while the client isn't
+            # reading (``full``), because write() then only queues the piece, which is cheap.
             elif not self.full:
                 await deferLater(self._login.authenticator.clock, 0)
         self.write(headers, pieces[0], trailers)

@@ -31,7 +31,7 @@ def timeout_seconds(timeout: bytes) -> float:
 
 
 def decompress(message: bytes, encoding: bytes, size_max: int) -> bytes:
-    """Return the uncompressed form of ``message``, with a new length prefix.
+    """Decompress a length-prefixed gRPC message, and return it with an updated prefix.
 
     Raises EtcdError if the encoding is unsupported, the data is corrupt, or the result exceeds
     ``size_max`` bytes.
@@ -61,8 +61,8 @@ def _literal(name: bytes, value: bytes) -> bytes:
 
 HEADERS = b"\x88" + _literal(b"content-type", b"application/grpc")  # 0x88 is ":status: 200"
 NOT_GRPC = _literal(b":status", b"415") + _literal(b"content-type", b"text/plain")
-"""The response headers for requests that aren't gRPC.  gRPC reports errors with HTTP status 200,
-which other clients would mistake for success, so these headers use status 415."""
+"""The response headers for requests that aren't gRPC.  A normal gRPC error has HTTP status 200,
+which a non-gRPC client would mistake for success, so these headers use status 415."""
 OK = _literal(b"grpc-status", b"0")
 
 

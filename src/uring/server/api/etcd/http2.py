@@ -31,13 +31,13 @@ EMPTY_FRAMES_MAX = 8
 """The maximum number of empty CONTINUATION frames in one header block."""
 HEADER_TABLE_SIZE = 1
 NO_TABLE = b"\x20"
-"""An HPACK instruction that sets the size of the dynamic table to 0.  Our responses never use that
-table.  But a client that has limited the table's size still expects the server to confirm the size
-with this instruction (RFC 7541, 4.2)."""
+"""An HPACK instruction that sets the dynamic table's size to 0.  If a client limits that size, the
+server must confirm the limit (RFC 7541, 4.2).  Our responses never use the table, so we always
+confirm with 0."""
 PONG_SECONDS = 0.1
-"""The minimum interval between ping acknowledgements.  gRPC clients use pings to estimate
-bandwidth: once a ping is acknowledged, the next response triggers a new ping.  Delaying the
-acknowledgements therefore reduces the number of pings."""
+"""The minimum interval between ping acknowledgements.  To estimate bandwidth, gRPC clients ping
+after every response unless a ping is still unacknowledged.  Delaying the acknowledgements therefore
+reduces the number of pings."""
 
 
 @implementer(IPushProducer)
@@ -75,9 +75,9 @@ class Http2Protocol(Protocol):
         """The frames to send in one write at the end of this reactor iteration."""
         self._data: list[bytes] = []
         self._data_number = self._data_size = 0
-        """``_data``, ``_data_number`` and ``_data_size`` are the chunks, stream ID and size of the
-        DATA frame that is being built.  Further data for the same stream is added to this frame,
-        which is sent after the frames in ``_out``."""
+        """The chunks (``_data``), stream ID (``_data_number``) and size (``_data_size``) of the
+        unfinished DATA frame.  More data for the same stream is appended to this frame.  The frame
+        is sent after those in ``_out``."""
         self._empty_frames = 0
         self._headers: tuple[int, int, bytes] | None = None
         """The (stream ID, flags, data) of a header block that is waiting for a
@@ -195,7 +195,10 @@ class Http2Protocol(Protocol):
     # -- time ------------------------------------------------------------------------------------
 
     def check(self, now: float, limits: Limits) -> None:
-        """Ping a silent client, and close the connection if it is idle or the ping times out."""
+        """Enforce the timeouts.  Ping a client that has sent nothing for a while.
+
+        Close the connection if the ping times out, or if it has been idle with no open streams.
+        """
         silent = now - self._heard
         if self._is_closing or (self._is_pinged and silent >= 2 * limits.ping_seconds):
             self.transport.abortConnection()

@@ -1,7 +1,7 @@
 """HPACK header decoding (RFC 7541), with caching.
 
-Results are cached because decoding a header block takes longer than serving a small call.  Caching
-is safe because the result depends only on the block and on the connection's earlier blocks.
+Results are cached because decoding a header block takes longer than serving a small call.  A result
+depends on the block and on the connection's earlier blocks, so the caches take both into account.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class HeaderDecoder:
     def __init__(self) -> None:
         self._decoder = Decoder(HEADER_BYTES_MAX)
         self._first: tuple[bytes, ...] | None = ()
-        """The blocks received so far, or None once this decoder has stopped using the
-        shared cache."""
+        """The connection's first header blocks, which form the key for the cache that all
+        connections share.  None once this decoder has stopped using that cache."""
         self._known: dict[bytes, Headers] = {}
         """This connection's cache of decoded blocks.  Cleared when the HPACK dynamic
         table changes."""

@@ -20,8 +20,8 @@ class Connection(Protocol):
     limits: Limits
     window: int
     initial_window: int
-    """The flow control windows for sending, in bytes: the connection's current window, and the
-    initial window of each new stream."""
+    """Flow control windows for sending, in bytes.  ``window`` is the connection's current window,
+    and ``initial_window`` is the window that each new stream starts with."""
     allowance: int
     """How many more bytes may be sent before the next flush.  This limit applies in addition to the
     flow control windows."""

@@ -35,9 +35,8 @@ from uring.server.api.etcd.response_header import encoded_header, header
 
 ALL_KEYS_END = after(CLIENT)
 SYSTEM_KEYS = b"\0uring/"
-"""The prefix under which uring's system keys appear to etcd clients.  The only accessible system
-keys are those of the hash ring, which ``uring copy`` needs to copy.  Accessing them requires the
-admin role."""
+"""The prefix under which uring's system keys appear to etcd clients.  Only the hash ring's keys are
+exposed, because ``uring copy`` needs them.  Accessing them requires the admin role."""
 SHORT_LIST = 2
 """A response that lists more items than this is encoded incrementally.  See
 uring.server.api.etcd.large_responses."""
@@ -323,7 +322,7 @@ def _to_kvs(items: tuple[Record, ...]) -> Any:
 def to_kvs(items: Sequence[Record], name: bytes) -> Any:
     """Return a lazily encoded list of KeyValues.
 
-    ``name`` is the key name of any item, and shows whether the items are client or system keys.
+    Client keys have their own encoder.  To select the encoder, pass any item's name as ``name``.
     """
     return (ClientKeys if name[:1] == CLIENT else LongList)(items, to_kv)
 
@@ -337,7 +336,8 @@ def encode_found(engine: Engine, result: commands.RangeResult) -> bytes:
 def check_size(result: commands.RangeResult, query: commands.Range) -> None:
     """Raise EtcdError if the result was truncated by uring's size limit.
 
-    Truncation isn't an error if the client set its own limit, unless no items could be returned.
+    A client that sets its own limit expects partial results, so it only gets an error if the
+    truncated result is empty.
     """
     if result.more and not result.items:
         why = "the range is too large to be sorted or filtered; read smaller ranges"
@@ -374,8 +374,8 @@ def _txn_response(
 ) -> m.TxnResponse:
     """Convert a transaction's result to its response.
 
-    For a nested transaction, ``revision`` is the revision after the preceding operations of the
-    enclosing transactions.
+    ``revision`` only matters for a nested transaction.  It is the revision that the outer
+    transaction had reached when the nested one began.
     """
     ops = request.success if result.succeeded else request.failure
     # Within a transaction, the first write and all later operations report the new revision.

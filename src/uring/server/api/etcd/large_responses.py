@@ -25,13 +25,13 @@ from uring.core.etcd_protocol.encoding import (
 from uring.server.api.etcd.key_encoding import ClientKeys
 
 PIECE_BYTES = 128 << 10
-"""The approximate size of each piece of an encoded response.  Twisted sends this many bytes per
-reactor iteration."""
+"""The approximate size of each piece of an encoded response.  It matches the amount that Twisted
+sends in one reactor iteration."""
 TURN_PARTS = 500
 TURN_BYTES = 1 << 20
 """The encoder yields to the reactor after TURN_PARTS items or TURN_BYTES bytes, which take about 5
-ms to encode.  Another client's write needs three reactor iterations, so it is delayed by three
-times that long."""
+ms to encode.  That delays another client's write by about 15 ms, because a write needs three
+reactor iterations."""
 
 _WITH_LISTS = (m.RangeResponse, m.DeleteRangeResponse, m.TxnResponse, m.ResponseOp)
 _Steps: TypeAlias = Generator[int, None, None]

@@ -38,21 +38,20 @@ TTL_MS = 60_000
 class Turn:
     """A Lock or Campaign call's place in the queue of waiters, represented by a key.
 
-    When a client gives up on a call, it retries with the same lease, possibly on another node.  The
-    retry therefore uses the same key as the abandoned call.  The two calls can reach the Raft log
-    in either order, and the abandoned call's cleanup must not delete the key that the retry relies
-    on.
+    A client that gives up on a call retries with the same lease, possibly on another node.  The key
+    is named after the lease, so both calls use the same key.  They can reach the Raft log in either
+    order, and the abandoned call's cleanup must not delete the key that the retry relies on.
 
-    To prevent that, a call that finds the key already there claims the key by writing it again.  A
-    failed call only deletes the key if it created the key and no other call has claimed it since.
-    A cancelled call never claims the key.
+    To prevent that, a call that finds the key already there claims it by writing it again, unless
+    the call has been cancelled.  Cleanup only deletes the key if the same call created it and no
+    other call has claimed it since.
     """
 
     _engine: Engine
     _put: Put
     _idempotency_key: str = field(default="", init=False)
-    """The idempotency key of the last attempt to create the key, while that attempt's outcome is
-    unknown.  Otherwise empty."""
+    """The idempotency key of an attempt to create the lock key whose outcome is still unknown.
+    Empty if there is no such attempt."""
     _created: int = field(default=0, init=False)
     """The revision at which this call created the key, or 0 if it didn't."""
 
@@ -146,7 +145,10 @@ async def _acquire(engine: Engine, name: bytes, lease: int, value: bytes) -> m.L
 
 
 async def _until_oldest(engine: Engine, folder: bytes, key: bytes) -> int:
-    """Wait until ``key`` is the oldest key in ``folder``, and return its create revision."""
+    """Wait until ``key`` is the oldest key under the prefix ``folder``.
+
+    Return the key's create revision.
+    """
     while True:
         (own,) = await read(engine, Range(key))
         if not own.items:

@@ -60,10 +60,10 @@ async def status(engine: Engine, request: m.Empty) -> m.StatusResponse:
 
 
 async def alarm(engine: Engine, request: m.AlarmRequest) -> m.AlarmResponse:
-    """List the alarms, or activate or deactivate a client's alarm.
+    """Handle an Alarm request: list the alarms, or activate or deactivate one.
 
-    An alarm that a client activates appears in the list but has no other effect.  Nodes raise and
-    clear their own alarms automatically.
+    An alarm that a client activates appears in the list but has no other effect.  Clients can't
+    change the alarms that nodes raise, which clear automatically.
     """
     if request.action == "GET":
         return m.AlarmResponse(header(engine), await _alarms(engine))
@@ -187,9 +187,8 @@ async def raise_revision(engine: Engine, request: m.RaiseRevisionRequest) -> m.R
             "revision",
         )
     limit = clock_revision(time.time())
-    # Reject a revision that is higher than the clock allows.  A cluster that is restored from a
-    # backup derives its first revision from the clock, so a later restore could otherwise move the
-    # revision backward.
+    # A restore derives the new cluster's first revision from the clock.  Reject a revision that is
+    # ahead of that clock-based value, or a later restore could move the revision backward.
     if request.revision > limit:
         raise EtcdError(
             Code.OUT_OF_RANGE,

@@ -1,7 +1,7 @@
 """The Range RPC.  A large range is read in pages at one revision, and sent as one response.
 
-A response starts with its length, so it must be built completely before any of it is sent.  To
-bound memory usage, large ranges are processed one at a time.
+A gRPC message starts with its length, so the whole response must be built in memory before any of
+it is sent.  To bound memory usage, large ranges are processed one at a time.
 """
 
 from __future__ import annotations
@@ -27,14 +27,15 @@ from uring.server.api.etcd.kv import check_size, range_response, to_kvs, to_rang
 from uring.server.api.etcd.response_header import header
 
 SMALL_BYTES = 1 << 20
-"""Ranges larger than this many bytes are sent one at a time on each connection."""
+"""The size above which a range counts as large.  Each connection sends only one large range at a
+time."""
 PAGE_BYTES = 4 << 20
-"""The number of bytes of a large range that are read at a time.  Ranges larger than one page are
-also read one at a time across all connections."""
+"""The page size in bytes for reading a large range.  The node reads only one multi-page range at a
+time, across all connections."""
 RESPONSE_BYTES_MAX = 1 << 30
 ATTEMPTS = 3
-"""The maximum number of attempts to read a range whose revision is compacted during the read.  If
-the client requested a specific revision, there is only one attempt."""
+"""How many times to try reading a range if compaction keeps interrupting the read.  A request for a
+specific revision is never retried."""
 _LOCK = "the large ranges of etcd's clients"
 
 
@@ -42,7 +43,7 @@ async def read_range(engine: Engine, request: RangeRequest) -> RangeResponse | L
     query = to_range(request)
     if query.key[:1] == SYSTEM:
         engine.require(ADMIN)
-    # Sorting and filtering need all keys in one read.
+    # A sorted or filtered range can't be read in pages, so read all of its keys at once.
     if query.sort or any(query.create) or any(query.mod):
         (result,) = await read(engine, query, stale=request.serializable)
         check_size(result, query)
@@ -62,8 +63,8 @@ class LargeRange:
     query: Range
     is_stale: bool
     first: RangeResult | None
-    """The range's first page, if it has been read.  A caller that has to wait can set this to None
-    to free the memory.  :meth:`read` then reads the first page again."""
+    """The range's first page, if it has been read.  A caller can set this to None to free memory
+    while it waits to send the range.  :meth:`read` then reads the first page again."""
 
     async def read(self, is_wanted: Callable[[], bool]) -> RangeResponse:
         """Read all pages and return the response.

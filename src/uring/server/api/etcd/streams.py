@@ -9,8 +9,8 @@ from uring.core.etcd_protocol.encoding import Message
 from uring.server.api.etcd.errors import EtcdError
 
 LOST_ELECTIONS = 3
-"""The number of election timeouts that may pass without a leader before streams with
-``needs_leader`` are closed."""
+"""If there is no leader for this many election timeouts, the node closes the streams whose clients
+require a leader (``needs_leader``)."""
 
 
 class Stream(Protocol):

@@ -55,7 +55,7 @@ class WatchStream:
                 watcher.close()
                 self._send(watch_id, canceled=True)
         elif all(each.is_up_to_date for each in self.watchers.values()):
-            # A request that neither creates nor cancels a watch is a progress request.  The
+            # This is a progress request, because it neither creates nor cancels a watch.  The
             # response guarantees that every event up to its revision has been sent, so only reply
             # if all watches are up to date.
             self._send(NO_WATCH)
@@ -88,8 +88,8 @@ class WatchStream:
     def waits_after(self, error: Exception) -> bool:
         """Return whether watches should stay on this node and resume after ``error``.
 
-        Watches resume if the error is temporary, because the cluster has no leader or has just
-        elected a new leader.  Any other error closes the stream.
+        They resume after a temporary error caused by a missing or newly elected leader.  Any other
+        error closes the stream.
         """
         is_temporary = self.engine.is_member and not self.engine.is_current()
         may_wait = not self.stream.needs_leader or self.engine.is_current(LOST_ELECTIONS)
@@ -125,8 +125,8 @@ class Watcher:
     id: int
     selection: Selection
     next: int = field(init=False)
-    """The revision to start or resume the watch from.  Earlier events are unwanted or
-    already sent."""
+    """The revision to start or resume the watch from.  Earlier events have either been sent already
+    or precede the start revision that the client asked for."""
     subscription: Subscription | None = field(default=None, init=False)
     _is_created: bool = field(default=False, init=False)
     """Whether the "created" response has been sent to the client."""
@@ -172,9 +172,8 @@ class Watcher:
     def is_up_to_date(self) -> bool:
         """Whether the client has every event, so that it can be sent the current revision.
 
-        A watch whose start revision is in the future is never up to date.  After a reconnect, a
-        client resumes from the last revision it was sent, which would then be before its start
-        revision.
+        This is false while the watch's start revision is in the future.  A client that reconnects
+        resumes from the last revision it was sent, so it would otherwise resume too early.
         """
         is_live = self.subscription is not None and self.subscription.missing is None
         return is_live and self.request.start_revision <= self.owner.engine.position().revision
@@ -217,9 +216,9 @@ class Watcher:
         return bool(responses)
 
     def _on_part(self, batch: Sequence[Notification]) -> bool:
-        """Encode part of a large revision's events, and send them all after the last part.
+        """Encode one batch of a large revision's events.  After the last batch, send them all.
 
-        The parts are buffered because etcd's clients expect all of a revision's events together.
+        The batches are buffered because etcd's clients expect all of a revision's events together.
         """
         key = ("part", self.selection, len(batch))
         encoded = batch[0].encoded
@@ -234,7 +233,7 @@ class Watcher:
         return bool(parts)
 
     def compacted(self, revision: int, oldest: int) -> None:
-        """Do nothing.  Sink requires this method, but etcd watches never receive snapshots."""
+        """Do nothing.  This callback announces a snapshot, which etcd watches never receive."""
 
     def snapshot(self, revision: int, items: Sequence[Any], last: bool) -> None:
         """Do nothing.  Sink requires this method, but etcd watches never receive snapshots."""

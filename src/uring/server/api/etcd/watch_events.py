@@ -21,8 +21,8 @@ RESPONSE_BYTES = 1 << 20
 4 MiB, because many clients reject larger messages."""
 
 Responses: TypeAlias = Sequence[tuple[bytes, bytes]]
-"""Encoded responses without their watch ID.  Each response is a pair of byte strings, and the
-sender inserts its encoded watch ID between them."""
+"""Encoded responses, each split into the bytes before and after the watch ID.  Watches can share
+these responses, because each watch inserts its own ID when sending."""
 
 
 class Selection(NamedTuple):
@@ -73,7 +73,10 @@ def encode_part(selection: Selection, batch: Sequence[Notification]) -> list[byt
 def large_responses(
     engine: Engine, selection: Selection, revision: int, watch_id: bytes, parts: Sequence[bytes]
 ) -> Iterator[list[bytes]]:
-    """Yield the responses that carry a revision's ``parts``, each as a list of byte strings."""
+    """Yield the watch responses for one large revision, each as a list of byte strings.
+
+    ``parts`` are the revision's events, as encoded by :func:`encode_part`.
+    """
     groups = [[each] for each in parts] if selection.may_split or not parts else [list(parts)]
     for group in groups:
         before, opening, closing = _envelope(engine, selection, revision, group is not groups[-1])
@@ -96,8 +99,7 @@ def _envelope(
 ) -> tuple[bytes, bytes, bytes]:
     """Return the three byte strings that surround a response's watch ID and events.
 
-    A response consists of the first string, the watch ID, the second string, the events, and the
-    third string.
+    For a result ``(a, b, c)``, the response is ``a + watch_id + b + events + c``.
     """
     head = Response(header(engine, revision))
     if selection.is_json:
@@ -132,7 +134,10 @@ def _encode_event(change: Change, with_previous: bool) -> bytes:
 
 
 def _parts(changes: Sequence[Change], may_split: bool) -> Iterator[list[Change]]:
-    """Group ``changes`` into responses.  A transaction is only split if ``may_split`` is true."""
+    """Group ``changes`` into responses.
+
+    A transaction's changes stay in one response unless ``may_split`` is true.
+    """
     part = list[Change]()
     size = 0
     for _, group in groupby(changes, id if may_split else attrgetter("revision")):

@@ -21,8 +21,8 @@ from uring.utils.reactor.http_channel import ExtensibleChannel
 from uring.utils.reactor.sockets import unsent_bytes, write_now
 
 EAGER_BYTES = 16 * 1024
-"""The maximum number of bytes to buffer while a request is in progress.  Reading isn't paused any
-earlier, because a paused connection wouldn't notice that the client has disconnected."""
+"""Reading is paused once this many bytes are buffered behind a request in progress.  It isn't
+paused immediately, because a paused connection can't notice that the client has disconnected."""
 CHUNKED_BYTES = 1024
 """The number of bytes of a chunked body to parse at a time.  Parsing them takes about 2 ms."""
 ABORT_SECONDS = 15.0
@@ -53,8 +53,8 @@ class UringChannel(ExtensibleChannel):
     _queued = False
     """Whether parsing is postponed because clients have used up this reactor iteration's time."""
     _unread: bytes | bytearray = b""
-    """Received data that hasn't been parsed yet, because the previous request is still in progress,
-    parsing is postponed, or the request is incomplete."""
+    """Received data that hasn't been parsed yet.  Data waits here while the previous request is in
+    progress, while parsing is postponed, or until the request is complete."""
     _needed = 0
     """The length that ``_unread`` must reach to contain the complete next request."""
 
@@ -73,7 +73,7 @@ class UringChannel(ExtensibleChannel):
     def linger(self) -> None:
         """Half-close the connection and discard any further input (RFC 9112, 9.6).
 
-        Fully closing a socket that has unread data could make the client's kernel discard the
+        Fully closing a socket with unread data resets the connection, and the client could lose the
         response.  If the client doesn't close its side, :meth:`check` closes the connection after a
         timeout.
         """
@@ -108,8 +108,8 @@ class UringChannel(ExtensibleChannel):
             self._unread = bytearray(data)
             self._read_little()
             return
-        # While twisted.web is handling a request, pass the data on.  It buffers the data until that
-        # request is finished.
+        # If twisted.web is handling a request, let it buffer the data until that request is
+        # finished.
         if self.is_handling_request:
             super().dataReceived(data)
             return

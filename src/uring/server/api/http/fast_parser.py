@@ -55,8 +55,8 @@ class PlainParser:
     def parse(self, data: bytes, start: int, is_ours: Callable[[str], bool]) -> PlainRequest | None:
         """Parse the request at offset ``start``.
 
-        Return None if it isn't a plain request or its headers are incomplete.  ``is_ours`` returns
-        whether a Host header names this node.
+        Return None if the request doesn't qualify for the fast path, or if its headers are
+        incomplete.  ``is_ours`` returns whether a Host header names this node.
         """
         line = _LINE.match(data, start)
         if line is None or len(line[2]) > self._uri_bytes:

@@ -1,6 +1,6 @@
 """Streams a large response at the pace at which the client reads it.
 
-If the body were written in one call, Twisted would copy all of it while other clients wait.
+Writing the whole body in one call would block other clients while Twisted copies it.
 """
 
 from __future__ import annotations

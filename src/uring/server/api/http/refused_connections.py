@@ -1,7 +1,7 @@
 """Handles connections that exceed the limits: requests get an error, but health probes work.
 
-If these connections were simply closed, a node with too many clients would look dead and be
-restarted.
+If these connections were simply closed, a node with too many clients would fail its liveness probes
+and be restarted.
 """
 
 from __future__ import annotations

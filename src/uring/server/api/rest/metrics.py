@@ -199,10 +199,10 @@ class JobCollector(Collector):
         yield from self._activities()
 
     def _activities(self) -> Iterator[core.Metric]:
-        """Yield the attempt, delay and backlog metrics of the timer sets in ``timers``.
+        """Yield the attempt, delay and backlog metrics of the timer sets in ``self.timers``.
 
-        Other sets in ``activities`` are left out, because the client may not be allowed to read
-        them.
+        ``self.activities`` may cover other timer sets too.  Those are skipped, because the client
+        may not have permission to read them.
         """
         text = "Attempts that have succeeded or failed"
         attempts = core.CounterMetricFamily(

@@ -122,8 +122,8 @@ class Rest(
     async def _measure(self, task: ReadingTask) -> list[dict[str, Any]]:
         """Return the list that ``task`` reads for /metrics, or an empty list on a follower.
 
-        A read on a follower might block.  These metrics are therefore only reported by the leader
-        and by gateways (servers that run with --engine).
+        A read on a follower might block, so only the leader and gateways (servers that run with
+        --engine) report these metrics.
         """
         status = self.engine.status()
         if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:

@@ -34,7 +34,7 @@ def serve_events(request: Request, engine: Engine) -> Deferred[bytes] | bytes:
         return b""
     stream = EventStream(request, arguments.channel, watch)
     stream.subscription = engine.watch(watch, stream)
-    # Registering the producer also notifies the stream when the client disconnects.
+    # Twisted also calls a registered producer's stopProducing() when the client disconnects.
     request.registerProducer(stream, True)
     return stream.done
 
@@ -48,8 +48,7 @@ def _resumed(request: Request, channel: str, watch: Watch) -> Watch:
     if not (text.isascii() and text.isdecimal() and int(text[:20]) < (1 << 63) - 1):
         raise BadRequest("Last-Event-ID must be a revision, an integer from 0")
     # A reconnecting browser resumes after the last event it received, instead of starting over.
-    # The exception is the "uring" channel, whose events have no IDs.  There, a Last-Event-ID must
-    # come from a different stream, so it is ignored.
+    # Events on the "uring" channel have no IDs, so ignore Last-Event-ID for that channel.
     start = watch.start if channel == "uring" else int(text) + 1
     return evolve(watch, start=start, begins_with_snapshot=False)
 

@@ -216,9 +216,9 @@ class Keys(Resource):
         swap = kv.Cas(key[1:].decode(), given.store, given.check)
         command = swap.command()
         if is_old and given.check is not None:
-            # On the legacy path, the write must also happen if the key is missing.  A "!="
-            # comparison is false for both a matching value and a missing key, so use "!=" and swap
-            # the branches.
+            # On the legacy path, the write must also happen if the key is missing.  A comparison of
+            # values is always false for a missing key, so use "!=" and swap the branches: the write
+            # then happens if the value matches or the key is missing.
             compare = replace(command.compares[0], operator="!=")
             command = Txn((compare,), command.otherwise, command.then, command.label)
 

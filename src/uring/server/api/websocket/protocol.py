@@ -27,9 +27,11 @@ _log = Logger(namespace="uring.websocket")
 
 SUBPROTOCOLS = ("uring.3", "uring.2")
 """The subprotocols for clients that multiplex all calls, watches and lease renewals over one
-connection.  The node treats both subprotocols the same.  Selecting "uring.3" tells the client that
-this node supports idempotency stamps, and that it sends unsolicited pongs while it can't read the
-client's pings."""
+connection.
+
+The node behaves the same for both.  By selecting "uring.3", it only advertises two features to the
+client: idempotency stamps, and unsolicited pongs while it can't read the client's pings.
+"""
 FLUSHES_A_TURN = 500
 """The maximum number of connections whose replies are flushed in one reactor iteration.  Flushing
 this many connections takes about 5 ms."""
@@ -43,8 +45,8 @@ LARGE_BACKLOGS = 4
 Large replies get more room than small ones because they pile up even when the client reads quickly.
 """
 PONG_SECONDS = 0.25
-"""The interval between unsolicited pongs while the node can't read a client's pings (RFC 6455,
-section 5.5.3)."""
+"""While the node is too busy to read a client's pings, it sends unsolicited pongs at this interval
+to show that it is alive (RFC 6455, section 5.5.3)."""
 GOING_AWAY = 1001
 POLICY = 1008
 """WebSocket close codes (RFC 6455, section 7.4.1)."""
