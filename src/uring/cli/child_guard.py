@@ -28,16 +28,15 @@ POLL_SECONDS = 0.01
 class ProcessTree:
     """A set of processes and their descendants.  Descendants can only be found on Linux.
 
-    It would be simpler to start the command in a new process group and signal that group.  However,
-    only the terminal's foreground group can read input and receive Ctrl-C, so the command has to
-    stay in its parent's group.
+    The processes are tracked individually, because the command cannot have its own process group.
+    It must stay in the terminal's foreground group to read input and receive Ctrl-C.
     """
 
     def __init__(self, on_descendant: Callable[[int], None] = lambda pid: None) -> None:
         self._on_descendant = on_descendant
         self._pidfds: dict[int, int | None] = {}
-        """Maps each PID to a pidfd, which is safe against PID reuse, or to None if pidfds are
-        unavailable."""
+        """Maps each PID to its pidfd, or to None if the system has no pidfds.  Unlike a PID, a
+        pidfd can never come to refer to another process."""
 
     def add(self, pid: int) -> None:
         """Track a process.  It stays tracked even if its parent exits."""
@@ -137,11 +136,12 @@ def guarded(grace: float) -> Iterator[Callable[[int], None]]:
     pipe = guard.stdin.fileno()
 
     def add(pid: int) -> None:
-        with suppress(OSError):  # the guard has been killed
+        with suppress(OSError):  # The write fails if the guard has been killed.
             os.write(pipe, b"%d\n" % pid)
 
-    # If the caller raises an exception, the guard is not killed.  Leaving the block then closes the
-    # guard's pipe, and waits until the guard has terminated the registered processes.
+    # On success, kill the guard so that it leaves the registered processes alone.  On an exception,
+    # leaving the block closes the guard's pipe instead, and waits until the guard has terminated
+    # those processes.
     with guard:
         yield add
         guard.kill()

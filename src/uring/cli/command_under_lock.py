@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 GRACE_SECONDS = 10.0
 """How long a command has between SIGTERM and SIGKILL after its lock is lost."""
 ORPHAN_SHARE = 0.25
-"""The command's maximum grace period if this process is killed, as a fraction of the lock's TTL.
+"""Caps the command's grace period if this process is killed, as a fraction of the lock's TTL.
 
-The lease is renewed after every third of the TTL, so about two thirds remain when this process
-dies.  The command is therefore killed before the lock expires.
+The lease is renewed every third of the TTL, so about two thirds of the TTL remain when this process
+dies.  A shorter grace period ensures that the orphaned command is killed before the lock expires.
 """
 _EXITED = -1
 _LOST = -2

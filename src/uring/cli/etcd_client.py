@@ -1,8 +1,8 @@
 """A blocking client for the etcd API, which both etcd and uring serve.  Used by ``uring copy``.
 
-uring stores clients' keys separately from rings, so the client has one key prefix for each.  An
-``etcd://`` address names an etcd cluster that holds uring's data.  In that case, both prefixes
-start with the prefix given in the address.
+The client has two key prefixes, one for users' keys and one for rings, because uring stores them
+separately.  An ``etcd://`` address names an etcd cluster that holds uring's data.  Such an address
+includes a root prefix, which both key prefixes start with.
 """
 
 from __future__ import annotations
@@ -111,19 +111,19 @@ class EtcdClient:
 
         Return "" on success, otherwise the reason for the failure.
 
-        Fencing tokens are revisions, so they keep increasing after a migration only if the target's
-        revision catches up. uring nodes can raise their revision directly, but etcd's revision
-        increases only with writes.  The fallback is therefore to write the scratch key MARKER
-        repeatedly, for up to ``seconds``.  The fallback is used only if one of the two addresses is
-        ``etcd://``, because programs that use etcd without uring would see those writes.
+        Fencing tokens are revisions, so without this they could decrease after a migration.  A
+        uring node can set its revision directly.  On etcd, only writes raise the revision, so this
+        method writes the scratch key MARKER repeatedly, for up to ``seconds``.  It does so only if
+        the source or the target is an ``etcd://`` address.  In a copy between plain etcd addresses,
+        programs that use etcd without uring would see those writes.
         """
         try:
             self.call(methods.RAISE_REVISION, m.RaiseRevisionRequest(other.revision))
             return ""
         except UringError as error:
             reason = f"raising it requires uring nodes and the admin role ({error})"
-        # Send an empty transaction to refresh self.revision.  If that fails, the last known
-        # revision is good enough for a warning.
+        # Send an empty transaction to refresh self.revision.  If that fails, continue with the last
+        # known revision.
         with suppress(UringError):
             self._transact(())
         if self.revision < other.revision and (self.is_engine or other.is_engine):
@@ -157,6 +157,6 @@ def _parse_plain(address: str) -> EtcdAddress:
 
 
 def _after(prefix: bytes) -> bytes:
-    """Return the exclusive end of a prefix's key range, or a zero byte, etcd's "no upper bound"."""
+    """Return the exclusive end of a prefix's key range.  To etcd, a zero byte means no end."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else b"\0"

@@ -47,7 +47,7 @@ TABLE = "\b\nExit codes:\n" + "\n".join(
 )
 
 _CODES: dict[type[UringError], int] = {
-    # Check Unavailable first, because a timeout while waiting for a lock can also be a Conflict.
+    # Unavailable comes first, because a lock timeout error can be both Unavailable and Conflict.
     Unavailable: UNAVAILABLE,
     NotFound: NOT_FOUND,
     BadRequest: BAD_USE,

@@ -14,14 +14,16 @@ from uring.utils.inputs.misspellings import quoted
 from uring.utils.inputs.units import format_size
 
 DOCUMENT_BYTES_MAX = 16 << 20
-"""The maximum size of a JSON document.
+"""The maximum size of a JSON document in a file.
 
-It is far more than nodes accept, because a file may be indented or encoded in UTF-16.
+This is far above the nodes' request limit, because indentation or UTF-16 can make a file much
+larger than the resulting request.
 """
 OBJECT_CHARACTERS_MAX = 10 << 20
-"""The maximum length of one JSON object.
+"""The maximum length of one JSON object, in characters.
 
-The largest allowed value fits, even if each of its bytes is written as a six-character escape.
+This leaves room for the largest value that a key can hold, even if every byte of the value is
+written as a six-character escape.
 """
 _DEPTH_MAX = 32
 

@@ -139,8 +139,8 @@ def _clean_variables() -> None:
     This modifies ``os.environ``, because click reads the variables from there.
     """
     for name, value in list(os.environ.items()):
-        # Leave the peer secret unchanged, because child processes inherit it: the nodes of ``uring
-        # up``, or a command that runs under a lock.
+        # Do not alter the peer secret, because it is meant for child processes: the nodes of
+        # ``uring up``, or a command that runs under a lock.
         if name.startswith(PREFIX) and name != "URING_PEER_SECRET":
             os.environ[name] = clean(value)
 

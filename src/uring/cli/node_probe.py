@@ -109,8 +109,8 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
             _attempt(client.probe_disk()),
         )
         if refusal := next((error for _, error in answers if _FULL in error), None):
-            # The node is at its connection limit.  The earlier requests succeeded only because they
-            # got its last free connection.
+            # Report the node as overloaded, because it is at its connection limit.  The earlier
+            # requests succeeded only because they got its last free connection.
             raise errors.Overloaded(refusal)
         (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:4]
         processes, _ = answers[4]

@@ -31,8 +31,7 @@ def show_text(text: str | bytes) -> None:
     if sys.stdout.isatty():
         shown = text if isinstance(text, str) else text.decode("utf-8", "backslashreplace")
         click.echo(escaping.printable(shown).encode(sys.stdout.encoding, "backslashreplace"))
-    # Encode the string first, because click strips ANSI escape sequences from strings but not from
-    # bytes.
+    # Pass bytes to click.echo(), because it would strip ANSI escape sequences from a string.
     elif isinstance(text, str):
         click.echo(text.encode("utf-8", "surrogateescape"))
     else:

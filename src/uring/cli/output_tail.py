@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from threading import Lock, Thread
 
 KEPT_BYTES = 1900
-"""How many bytes of output to keep.  They must fit in a stored traceback, with the exception."""
+"""How many bytes of output to keep.  A stored traceback must hold them and the exception."""
 DRAIN_SECONDS = 2.0
 """How long to wait for more output after the command exits.
 

@@ -64,9 +64,9 @@ def progress_bar(
 ) -> Iterator[Callable[[int], None]]:
     """Show a progress bar, and yield a function that advances it by a number of steps.
 
-    ``length`` is the total, or None if it is unknown.  The total may be in a different unit than
-    the steps, such as a file size while the steps count keys.  In that case, pass a function
-    ``position`` that returns how much of the total is done.
+    ``length`` is the total, or None if it is unknown.  If the total is not measured in steps (say,
+    it is a file size, and the steps are keys), also pass ``position``, a function that returns the
+    current progress in the total's unit.
     """
     if hidden or not sys.stderr.isatty():
         yield lambda steps: None

@@ -45,7 +45,7 @@ class Source(NamedTuple):
 
 
 class TokenScope(NamedTuple):
-    """The nodes that may receive a stored token: those of the cluster it was stored for."""
+    """Identifies the cluster that a stored token belongs to.  Only its nodes may get the token."""
 
     endpoints: tuple[str, ...]
     ca: str | None
@@ -54,9 +54,9 @@ class TokenScope(NamedTuple):
     def includes(self, endpoint: str, trusted: str | None) -> bool:
         """Return whether the token may be sent to ``endpoint``.
 
-        Besides the listed endpoints, any TLS endpoint is allowed if ``trusted``, the client's CA
-        file, holds only the cluster's own CA.  This is safe because the client sends nothing until
-        it has verified the server's certificate.
+        ``trusted`` is the client's CA file.  If it holds only the cluster's own CA, even an
+        unlisted TLS endpoint is allowed.  This is safe because the client sends the token only
+        after verifying that this CA issued the server's certificate.
         """
         if endpoint.lower() in map(str.lower, self.endpoints):
             return True
@@ -177,7 +177,7 @@ class Settings:
             raise Stop(exit_codes.BAD_USE, f"{listed.source}: {problem}") from None
 
     def withholds_token(self, nodes: Sequence[str]) -> bool:
-        """Return whether to withhold the token, because one of ``nodes`` may not receive it."""
+        """Return whether to withhold the token, because one of ``nodes`` is outside its scope."""
         _, _, scope = self._token_origin()
         return scope is not None and not all(scope.includes(each, self.authority) for each in nodes)
 

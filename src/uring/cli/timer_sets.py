@@ -23,7 +23,7 @@ def _exists(client: Client, set_name: str) -> bool:
     client.timers(set_name)  # validates the name
     try:
         return bool(client.page(Keys(set_name).prefix, limit=1).items)
-    except Forbidden:  # The token is restricted to part of the set.
+    except Forbidden:  # The token may not read the whole set, so assume that the set exists.
         return True
 
 
@@ -34,7 +34,7 @@ def _similar(client: Client, set_name: str) -> str:
 
 
 def unknown_set(client: Client, set_name: str) -> str:
-    """Return a message if nothing is stored for the set, and otherwise an empty string."""
+    """Return an error message if the timer set does not exist, or "" if it does."""
     if _exists(client, set_name):
         return ""
     return f"there is no set of timers {set_name!r}{_similar(client, set_name)}"
@@ -48,7 +48,8 @@ def require_set(client: Client, set_name: str) -> None:
 def warn_if_unknown(client: Client, set_name: str) -> None:
     """Warn if the set does not exist.
 
-    This is for commands that must not fail, because scripts expect them to succeed on an empty set.
+    Use this instead of :func:`require_set` in commands that scripts expect to succeed even if the
+    set has no timers.
     """
     if message := unknown_set(client, set_name):
         warn(message)

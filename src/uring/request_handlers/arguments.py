@@ -60,7 +60,7 @@ class Write(Arguments, frozen=True):
         raise NotImplementedError
 
     def size(self, result: Any) -> int:
-        """Return the total size in bytes of the values in the reply, without building it."""
+        """Return the total size in bytes of the reply's values, without building the reply."""
         return 0
 
     def shows_old_values(self) -> bool:
@@ -83,7 +83,7 @@ class Read(Arguments, frozen=True):
         raise NotImplementedError
 
     def size(self, result: Any) -> int:
-        """Return the total size in bytes of the values in the reply, without building it."""
+        """Return the total size in bytes of the reply's values, without building the reply."""
         return 0
 
     def outcome(self, result: Any) -> Outcome:
@@ -94,7 +94,7 @@ class Read(Arguments, frozen=True):
 
 
 class Task(Arguments, frozen=True):
-    """A request that runs as a coroutine, because it is not just one command or query."""
+    """A request that runs as a coroutine, and so can make any number of engine calls."""
 
     async def run(self, engine: Engine) -> Outcome:
         raise NotImplementedError

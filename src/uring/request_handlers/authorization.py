@@ -44,7 +44,7 @@ WHO = (
 
 
 def _readable(name: str) -> Any:
-    """Build a Guard method that requires read permission, then calls the engine's ``name``."""
+    """Build a Guard method that checks read permission, then calls the engine method ``name``."""
 
     def call(self: Guard, *args: Any) -> Any:
         self.require(READ)
@@ -54,11 +54,11 @@ def _readable(name: str) -> Any:
 
 
 def _administrative(name: str) -> Any:
-    """Build a Guard method that requires the admin role, then calls the engine's ``name``.
+    """Build a Guard method that checks for the admin role, then calls the engine method ``name``.
 
-    These methods change the cluster's membership.  Unlike ordinary commands, such changes are not
-    authorized a second time when they are applied.  The node therefore catches up with the leader
-    first, so that its one check uses the latest tokens.
+    This is for membership changes.  Ordinary commands are authorized again when they are applied,
+    but membership changes are checked only here.  The node therefore catches up with the leader
+    first, so that the check uses the latest tokens.
     """
 
     def call(self: Guard, *args: Any) -> Deferred[None]:
@@ -194,7 +194,8 @@ class Guard:
     def end_streams(self, why: UringError, later: Callable[..., object]) -> None:
         """Abort this guard's watches and backups with the error ``why``.
 
-        Watchers are not notified immediately.  The notifications are scheduled through ``later``.
+        The watches close immediately, but the calls that report the error to their clients are
+        deferred with ``later(function, *args)``.
         """
         for subscription in list(self._watching):
             if subscription.mode is not Mode.ENDED:
@@ -243,7 +244,8 @@ class Guard:
     def is_finished(self, call: Call) -> bool:
         """Return whether the client request identified by ``call`` has already finished.
 
-        No permission is required, because the request may have removed the client's own token.
+        No permission is required, because a request that removes the client's own token must still
+        be able to complete.
         """
         return self.engine.is_finished(call)
 

@@ -38,8 +38,9 @@ def conditional(op: Put | DeleteRange, condition: Condition | None) -> Put | Del
 def repeatable(command: Any, idempotency_key: str | None, stamp: int | None = None) -> Any:
     """Wrap ``command`` so that it is applied only once per idempotency key.
 
-    ``stamp`` is a number from the cluster that tells how old the request is.  Lease grants and
-    revocations are deduplicated only if a stamp is given.
+    ``stamp`` is a counter value that the client got from the cluster, and shows the request's age.
+    Without a stamp, only puts, deletes and transactions are deduplicated, and lease commands are
+    not.
     """
     call = call_of(idempotency_key, stamp)
     if call is not None:

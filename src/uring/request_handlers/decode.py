@@ -27,8 +27,8 @@ def decode(data: bytes | Raw, shape: type[T]) -> T:
         found: T = _decoder(shape).decode(data)  # type: ignore[arg-type]
         return found
     except msgspec.ValidationError as error:
-        # JSON does not distinguish 5.0 from 5, so decode again and accept whole floats in integer
-        # fields.  Do not accept -0.0, because other parsers reject it as an integer.
+        # Some clients write the integer 5 as 5.0, so decode again and accept whole floats in
+        # integer fields.  Do not accept -0.0, because other parsers reject it as an integer.
         if "got `float`" in str(error) and b"-0" not in bytes(data):
             with suppress(msgspec.DecodeError):
                 return msgspec.json.decode(bytes(data), type=shape, strict=False)

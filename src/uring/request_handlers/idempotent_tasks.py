@@ -40,10 +40,9 @@ from uring.request_handlers.arguments import Outcome, Task
 
 _WEBSOCKET_FIELDS = ("rid", "idempotency_key", "stamp")
 _EXPIRED_STAMP = 0
-"""A stamp that always counts as expired.
+"""A stamp (the number that shows a request's age) that always counts as expired.
 
-A command with this stamp is checked against an existing idempotency record, but never creates a
-record.
+Use it to check a command against an existing idempotency record without ever creating a record.
 """
 
 
@@ -51,8 +50,8 @@ class Stamp(Task, frozen=True):
     """Get the stamp to use for new calls; null if the cluster ignores stamps."""
 
     async def run(self, engine: Engine) -> Outcome:
-        # Catch up first.  A lagging node could return a stamp that has already expired, and an
-        # empty node would report that the cluster ignores stamps.
+        # Catch up with the leader first.  A lagging node could return a stamp that has already
+        # expired, and a node with no data yet would wrongly report that the cluster ignores stamps.
         if not engine.is_current():
             await engine.catch_up()
         return 200, engine.stamp(), None
@@ -60,8 +59,8 @@ class Stamp(Task, frozen=True):
 
 async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
     """Run ``task`` and return its outcome.  Later duplicates of ``call`` have no effect."""
-    # Whether the cluster supports stamps depends on its version.  Catch up first, because a lagging
-    # node may not know that the version was raised.
+    # Stamps work only from a certain cluster version on.  Catch up with the leader first, because a
+    # lagging node may not know that the cluster has reached that version.
     if call is not None and not engine.is_current():
         await engine.catch_up()
     if call is None or engine.stamp() is None:
@@ -70,8 +69,8 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
     try:
         outcome = await task.run(cast(Engine, _CallEngine(engine, call, is_claimed)))
     except (NotFound, Conflict, PreconditionFailed):  # Clients do not retry these errors.
-        # Record the rejection, so that a late duplicate of this request cannot take effect.  Use a
-        # no-op marker command rather than an empty Step: a Step would record a success, and the
+        # Record the rejection, so that a late duplicate of this request cannot take effect.  Do not
+        # use an empty Step, as the success path below does: it would record a success, and the
         # duplicate would then report success too.
         await _finish(engine, call, _marker(call.key, b"refused", call.stamp))
         raise
@@ -88,11 +87,11 @@ async def run_once(engine: Engine, task: Task, call: Call | None) -> Outcome:
 async def _claim(engine: Engine, task: Task, call: Call) -> bool:
     """Reserve the call's idempotency key for ``task``, by storing a digest of the task.
 
-    Return True if the key is reserved for this task.  Return False if the call has already finished
-    and there is no reservation.  That happens if the reservation has expired, or if the key was
-    used for a key-value write or on a 0.4 node.
+    Return True if the key is reserved for this task.  Raises IdempotencyKeyReused if it is reserved
+    for a different task.
 
-    Raises IdempotencyKeyReused if the key is reserved for a different task.
+    Return False if a request with this key has already finished, but left no digest to compare.
+    Either its digest has expired, or it never stored one, as with a key-value write or a 0.4 node.
     """
     await engine.catch_up()
     fields = msgspec.to_builtins(task, order="sorted")
@@ -125,9 +124,10 @@ def _marker(key: str, content: bytes, stamp: int) -> Stamped:
 
 
 async def _finish(engine: Engine, call: Call, command: Stamped) -> None:
-    """Mark the call as finished, even if it changed nothing.
+    """Record the request as finished, even if it changed nothing.
 
-    Otherwise, a late duplicate could find a different state and make a change after all.
+    Otherwise, a late duplicate would run again, and could make a change because the data has
+    changed in the meantime.
     """
     try:
         if not engine.is_finished(call):
@@ -140,21 +140,21 @@ async def _finish(engine: Engine, call: Call, command: Stamped) -> None:
 
 @define(eq=False)
 class _CallEngine:
-    """An engine wrapper that wraps each write in a Step, so that a retry cannot apply it twice."""
+    """An engine proxy that adds the idempotency key to writes, so a retry cannot reapply them."""
 
     _engine: Engine
     _call: Call
     _is_claimed: bool
     """Whether the idempotency key is known to be reserved for this request.
 
-    If False, a transaction that the engine skips as a duplicate may have come from a different
-    request.  Transaction results are then reported as unknown.
+    If False, a different request may have used the same key, and the engine would replay that
+    request's result.  Transaction results are therefore reported as unknown.
     """
     _has_finished: bool = False
     """Whether this attempt has committed its transaction.
 
-    Any writes after that are cleanup.  They are not wrapped in a Step, because the engine would
-    skip them as duplicates.
+    Any later writes are cleanup.  They are sent without the idempotency key (not as a Step),
+    because the engine would otherwise skip them as duplicates of that transaction.
     """
 
     def __getattr__(self, name: str) -> Any:

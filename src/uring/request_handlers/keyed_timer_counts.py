@@ -35,12 +35,9 @@ PAGE_ENTRIES = 500
 PAGES_MAX = 10
 SLOTS_MAX = 10_000
 RUNNING_KEYS_MAX = 1000
-"""The maximum number of concurrency keys with running timers whose backlogs are counted."""
+"""Backlogs are counted for at most this many of the concurrency keys that have running timers."""
 CANDIDATES_MAX = 50
-"""The number of additional concurrency keys whose backlogs are counted.
-
-These are the keys that occur most often among the oldest due timers.
-"""
+"""Backlogs are also counted for this many of the most common keys among the oldest due timers."""
 RANGES_PER_READ = 100
 """The number of ranges per read request.  etcd allows at most 128."""
 
@@ -82,10 +79,10 @@ class KeyedCounts:
 class _Scan:
     positions: list[Position] = field(factory=list)
     skipped: list[Position] = field(factory=list)
-    """The last entry of each full page.
+    """The last entry of each full page, which marks a gap in the scan.
 
-    After each of these entries, the scan skipped the remaining timers that have the same
-    concurrency key and period.
+    The next page started at the next concurrency key or time period, so any remaining timers with
+    the entry's key and period were not read.
     """
     is_complete: bool = False
 
@@ -117,9 +114,10 @@ class KeyedCounter:
             limited = await self._count_before(now + 1)
         else:
             limited = sum(backlogs[key] for key in saturated)
-            # Timers whose concurrency key is at its limit (saturated) do not count as late, so
-            # subtract them from the total.  Count them before the total: in the opposite order, a
-            # timer that starts between the two reads would be reported as late.
+            # A timer is not late if its concurrency key is at its limit (saturated), so subtract
+            # those timers from the total.  Count them first.  Otherwise, a timer that starts
+            # between the two reads would be in the total but not subtracted, and so be reported as
+            # late.
             excused = await self._count_by_key(saturated, late_before)
             late = await self._count_before(late_before) - sum(excused.values())
         examples = sorted(
@@ -174,8 +172,8 @@ class KeyedCounter:
     async def _scan(self, start: str, end: str) -> _Scan:
         """Read up to PAGES_MAX pages of the by-time index.
 
-        Each page skips ahead to the next concurrency key or period, so that one key with a huge
-        backlog cannot fill all the pages.
+        After each page, skip ahead to the next concurrency key or time period, so that one key with
+        a huge backlog cannot fill all the pages.
         """
         scan = _Scan()
         for _ in range(PAGES_MAX):

@@ -289,7 +289,7 @@ Operations: TypeAlias = Annotated[list[Operation], Meta(max_length=TXN_OPERATION
 
 
 class TxnBody(Write, frozen=True, rename={"otherwise": "else"}):
-    """A transaction's body in REST, where the idempotency key is sent as a header."""
+    """The REST body of a transaction.  It has no idempotency key, which REST sends as a header."""
 
     compare: Annotated[list[Comparison], Meta(max_length=TXN_OPERATIONS_MAX)] = []
     then: Operations = []
@@ -374,7 +374,7 @@ class LeaseChange(Write, frozen=True):
 
 
 class GrantBody(Arguments, frozen=True):
-    """A lease grant's body in REST, where the idempotency key is sent as a header."""
+    """The REST body of a lease grant.  It has no idempotency key, which REST sends as a header."""
 
     ttl: Ttl
 

@@ -40,7 +40,7 @@ SEARCH_QUERIES = 16
 A search may need several queries, because the etcd engine returns only a few leases at a time.
 """
 QUEUES_PER_READ = 100
-"""The number of lock queues to read per request.  Must fit in one transaction."""
+"""The number of lock queues to read per request.  The reads must fit in one transaction."""
 PAGE_KEYS = 1000
 PAGE_BYTES = 256 << 10
 FEW_TURNS = 500
@@ -53,9 +53,9 @@ class Turn:
 
     item: KeyValue
     limit: float
-    """The maximum number of simultaneous holders this process allows; infinite for a reader."""
+    """The holder limit that this process asked for.  Infinite if it wants a shared (read) lock."""
     value: bytes
-    """The value that the process stored, without the part that encodes ``limit``."""
+    """The value that the process stored in its lock key, with the encoded ``limit`` removed."""
 
     @classmethod
     def of(cls, item: KeyValue) -> Turn:
@@ -86,8 +86,8 @@ class Queue:
 def _is_turn(name: bytes, item: KeyValue) -> bool:
     """Return whether ``item`` is a key in the queue of the lock ``name``.
 
-    A worker's key ends with its lease ID, just like a key in a lock's queue.  Worker keys are
-    excluded, because breaking a lock must not revoke a worker's lease.
+    A worker's key looks like a lock key, because both end with a lease ID.  Worker keys are
+    excluded, so that breaking a lock never revokes a worker's lease.
     """
     return is_in_queue(name, item.key, item.lease) and not is_worker_key(item.key)
 
@@ -141,7 +141,7 @@ def _held_queues(names: Sequence[bytes], items: Sequence[list[KeyValue]]) -> lis
 
 
 async def _read_rest(engine: Engine, name: bytes, page: RangeResult, stale: bool) -> list[KeyValue]:
-    """Return the keys in the first ``page``, plus the lock's keys from all remaining pages."""
+    """Return all of a lock's keys, given the first ``page``, by reading the remaining pages."""
     items = list(page.items)
     while page.more:
         (page,) = await read(engine, _page(name, page.items[-1].name + b"\0"), stale=stale)
@@ -180,7 +180,7 @@ async def break_lock(engine: Engine, name: bytes, token: int = 0) -> Queue:
     for item in items:
         if item.lease in leases:
             await write(engine, Revoke(item.lease))
-        else:  # The key has no lease of its own, because it was restored or imported.
+        else:  # A restored or imported key has no lease of its own to revoke, so delete the key.
             is_same = Compare(item.name, "create", "=", item.create_revision)
             await write(engine, Txn((is_same,), (DeleteRange(item.name),)))
     return Queue(name, holders, waiters)

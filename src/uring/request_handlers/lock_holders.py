@@ -32,7 +32,7 @@ LOCK_VALUE_BYTES = 256
 class _LeasePage(ReadingTask, frozen=True):
     """A request for the page of results that follows the lease ID ``after``.
 
-    etcd's lease IDs can be negative.  They are represented here as numbers of 2^63 and above.
+    ``after`` is an unsigned 64-bit number, so etcd's negative lease IDs appear as 2^63 and above.
     """
 
     after: int = 0
@@ -106,9 +106,9 @@ def _with_age(engine: Engine, turn: Turn, held: bytes | None) -> dict[str, Any]:
     lease = turn.item.lease
     seconds, is_exact = engine.held_since(lease, held) if lease else (0.0, False)
     if held is not None and turn.limit > 1 and is_exact:
-        # held_since() measures from the lock's last release.  If the lock is shared, this holder
-        # may have acquired it before that release.  Report the time as exact only if the holder's
-        # lease is less than a second older.
+        # held_since() counts from the last time that anyone released the lock, but this holder of a
+        # shared lock may have acquired it earlier.  The lease's age is an upper bound, so report
+        # the time as exact only if the two differ by less than a second.
         is_exact = engine.held_since(lease, None)[0] - seconds < 1
     return {**_turn_to_json(turn), "seconds": round(seconds, 3), "exact": is_exact}
 

@@ -42,7 +42,7 @@ class Unlock(_LockKey, frozen=True):
 
     def commands(self) -> Retryable:
         key = self.key()
-        # The transaction only checks the token.  The delete is there to make it a write, so that it
-        # goes through the Raft log and is evaluated immediately before the revocation.
+        # This transaction exists only to check the token.  Its delete makes it count as a write, so
+        # it goes through the Raft log and is evaluated immediately before the revocation.
         check = Txn((Compare(key, "create", "=", self.token),), (), (DeleteRange(key),))
         return Retryable([check, Revoke(self.lease)])

@@ -16,8 +16,8 @@ BEHIND_MAX = 10_000
 TOLERATED = ("disk", "alarms")
 """Checks whose failure does not make a node unready.
 
-A full disk or an etcd alarm may affect all nodes at the same time, which would leave no node ready.
-Such nodes can still serve reads and deletes.
+A full disk or an etcd alarm can hit all nodes at the same time.  Marking them all unready would
+stop all traffic, although they can still serve reads and deletes.
 """
 
 Checks: TypeAlias = Mapping[str, tuple[bool, str]]

@@ -120,7 +120,7 @@ class _TextReply(Struct, frozen=True, gc=False):
 
 
 Encode: TypeAlias = Callable[[Any], Any]
-"""A function that serializes an outgoing message, to JSON unless the client is in-process."""
+"""Serializes an outgoing message.  The format is JSON, except for in-process clients."""
 
 
 def reply(rid: int, code: int, data: Any, encode: Encode = dumps) -> Any:
@@ -130,7 +130,7 @@ def reply(rid: int, code: int, data: Any, encode: Encode = dumps) -> Any:
 
 
 def refusal(rid: int | None, error: UringError, encode: Encode = dumps, **more: Any) -> Any:
-    """Return the reply to a rejected command.  ``more`` adds fields to the problem object."""
+    """Return the reply to a rejected command.  ``more`` adds fields to its "error" object."""
     return encode({"rid": rid, "code": error.status, "data": None, "error": problem(error, **more)})
 
 
@@ -207,8 +207,8 @@ class BatchReply:
         is_read = isinstance(arguments, Read)
         size = result_size(arguments, result)
         if self._wasted > self.bytes_max:
-            # Too many replies were encoded only to be discarded.  From here on, assume that every
-            # byte needs JSON escaping, so that a reply is encoded only if its values will fit.
+            # Too much work went into encoding replies that then did not fit.  From here on, assume
+            # the worst-case JSON escaping, so that a reply is encoded only if its values will fit.
             size *= ESCAPE_BYTES
         if self._size + size > self.bytes_max:
             self._add(position, self._too_large(getattr(arguments, "rid", 0), is_read))
@@ -247,7 +247,7 @@ class BatchReply:
 
 
 def refused(error: UringError, **more: Any) -> Response:
-    """Return the HTTP response for ``error``.  ``more`` adds fields to the problem object."""
+    """Return the HTTP response for ``error``.  ``more`` adds fields to the JSON body."""
     return Response(error.status, dumps(problem(error, **more)), PROBLEM, error.retry_after)
 
 

@@ -25,10 +25,10 @@ Count: TypeAlias = Annotated[int, Meta(ge=1, le=transfers.LIMIT_MAX)]
 def _show_transfer(handoff: dict[str, Any], found: transfers.Transfers) -> None:
     """If the vnode's owner has begun a transfer, add the transfer's state to ``handoff``.
 
-    The transfer is shown even if it can no longer finish and must be cancelled.
+    This includes a transfer that can no longer finish and must be cancelled.
 
-    The caller must read the transfers before it reads the ring.  Otherwise, a handoff that finishes
-    between the two reads would appear to have been cancelled.
+    ``found`` must have been read before the ring that ``handoff`` comes from.  Otherwise, a handoff
+    that finishes between the two reads would appear to have been cancelled.
     """
     began, transfer = found.by_vnode.get(handoff["vnode"], (0, None))
     if transfer is not None and transfer.source == handoff["owner"]:
@@ -104,7 +104,7 @@ class CancelHandoff(ChangingTask, frozen=True):
 
 
 class FinishHandoff(ChangingTask, frozen=True):
-    """Make the assigned node the owner.  After BeginHandoff, ``began`` replaces ``joined``."""
+    """Make the assigned node the owner.  After BeginHandoff, send ``began``, not ``joined``."""
 
     vnode: ring.Vnode
     lease: LeaseId

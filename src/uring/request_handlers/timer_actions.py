@@ -30,7 +30,7 @@ from uring.request_handlers.timer_sets import require_set, set_warning
 from uring.utils.batching import batched
 
 NAMES_PER_TXN = 16
-"""The number of timers per transaction.  Even the largest timers then fit in one etcd request."""
+"""The number of timers per transaction, low enough that the largest fit in one etcd request."""
 
 Changes: TypeAlias = dict[str, str | None]
 
@@ -40,7 +40,7 @@ class SteerTimer(ChangingTask, frozen=True):
     timer: str
     action: Literal["trigger", "retry", "cancel"]
     caller: str
-    """Who made the request.  The timer's history shows this name instead of a worker's name."""
+    """Who made the request.  The timer's history records this name as the action's author."""
 
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
@@ -92,7 +92,7 @@ class Cancellation:
     async def commit(self, engine: Engine, names: Sequence[str]) -> int:
         """Cancel the named timers, and return how many were cancelled.
 
-        If the disk is full, retry without adding the cancellations to the history.
+        If the disk is full, still cancel the timers, but without recording it in their history.
         """
         try:
             return await self._commit(engine, names, self._changes)

@@ -23,9 +23,9 @@ from uring.request_handlers.timer_counts import GetTimers
 
 TICK_SECONDS = 1.0
 COUNTING_SHARE = 0.02
-"""The maximum fraction of time to spend on counting the timers that are due.
+"""The maximum fraction of the node's time to spend counting due timers for the charts.
 
-If counting is slow, it is skipped for some of the charts' data points.
+If counting takes longer, some of the charts' data points are not counted.
 """
 _log = Logger(namespace="uring.timers")
 
@@ -34,8 +34,8 @@ class GetTimerChart(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        # Charts are not stored in keys, so no key permission protects them.  Read one of the set's
-        # keys to check that the client may see the set.
+        # Read one of the set's keys, only to check that the client may see the set.  The chart
+        # itself is held in memory, so reading it involves no permission check.
         await read(engine, prefix_range(Keys(self.name).prefix, limit=1), stale=is_stale)
         activities = engine.measures.timers
         if engine.is_remote:
@@ -54,9 +54,8 @@ class GetTimerChart(ReadingTask, frozen=True):
 class ChartSteps:
     """Advances all charts by one data point (a *step*) at each multiple of ``STEP_SECONDS``.
 
-    Each step also counts every set's backlog, that is, its timers that are due.  The backlog cannot
-    be tracked by observing writes, because a timer becomes due without any write.  It is counted in
-    this node's copy of the timer indexes instead.
+    Each step also counts every set's backlog (its due timers) by reading this node's timer indexes.
+    Observing writes would not be enough, because a timer becomes due without any write.
     """
 
     _engine: Engine
@@ -86,7 +85,8 @@ class ChartSteps:
         self._is_counting = True
         began = time.monotonic()
         try:
-            with suppress(UringError):  # The backlogs will be counted again for a later data point.
+            # Ignore errors, because the backlogs are counted again for a later data point.
+            with suppress(UringError):
                 names = await set_names(self._engine, PREFIX, is_stale=True)
                 names = [name for name in names if len(name.encode()) <= SET_NAME_BYTES_MAX]
                 self._forget_others({name.encode() for name in names})
@@ -112,8 +112,8 @@ class ChartSteps:
     async def _count_set(self, name: str, before: int) -> None:
         """Count the set's timers that were due before ``before`` (in milliseconds).
 
-        The index of timers with a concurrency key groups them into fixed time periods.  ``before``
-        must be the start of such a period, so that a single range query can count that index.
+        Timers that have a concurrency key are indexed by time period, not by exact due time.
+        ``before`` must therefore be the start of a period, so that one range query can count them.
         """
         activity = self._engine.measures.timers.add(name.encode())
         if activity is None:

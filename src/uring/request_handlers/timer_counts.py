@@ -1,9 +1,8 @@
 """Requests that summarize each timer set: counts by state, and examples of timers with problems.
 
-The counts come from a set's indexes, so the timers and their data are not read.  A node caches a
-range's count and updates it incrementally (``core/keyspace/paging.py``), but only if the range's
-start key stays the same.  To benefit from this cache, a counted range must never start at a key
-derived from the current time.
+The counts come from a set's indexes, so the timers themselves are not read.  Counting is fast
+because a node caches each range's count by its start key (``core/keyspace/paging.py``).  Never
+start a counted range at a key derived from the current time, or every request will miss the cache.
 """
 
 from __future__ import annotations
@@ -175,13 +174,14 @@ def _due_times(keys: Keys, index: RangeResult) -> Iterator[tuple[int, str]]:
 
 
 def is_held(keys: Keys, item: KeyValue, claim: ClaimInfo, since: dict[bytes, int]) -> bool:
-    """Return whether the worker that claimed a timer for running is still alive.
+    """Return whether the worker that is running a timer is still alive.
 
-    ``item`` is the claim's key, and ``claim`` its decoded value.  ``since`` maps each worker's key
-    to its create revision.
+    ``item`` is the key that marks the timer as running, and ``claim`` is its decoded value.
+    ``since`` maps each live worker's key to its create revision.
     """
-    # A matching lease ID is not enough, because a new worker can get the same ID after the data is
-    # copied to another cluster.  The worker's key must also be older than the claim.
+    # The worker's key, which is named after its lease ID, must exist and be no newer than the
+    # claim.  A newer key belongs to a different worker, which can get the same lease ID after the
+    # data is copied to another cluster.
     return 0 < since.get(keys.worker_key(claim.lease).encode(), 0) <= item.create_revision
 
 
@@ -209,8 +209,8 @@ def _claims(
 def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
     """Classify the recorded failures as "crashing", "hanging" or "failed".
 
-    Return ``{category: {timer name: detail}}``, and the number of records that are in no category
-    and so are not reported as problems.
+    Return ``{category: {timer name: detail}}``, and the number of failure records that were
+    ignored, such as those for a single interruption.
     """
     problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
     for item in failed.items:
@@ -222,13 +222,14 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
             problems["hanging"][name] = failure.error
         elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
             problems["crashing"][name] = f"its process has died {failure.crashes} times in a row"
-        elif failure.error != INTERRUPTED:  # One interruption is normal when a worker dies.
+        # Ignore a single interruption, which is normal when a worker dies.
+        elif failure.error != INTERRUPTED:
             problems["failed"][name] = failure.error
     return problems, len(failed.items) - sum(map(len, problems.values()))
 
 
 def _prospects(keys: Keys, failed: RangeResult) -> dict[str, str]:
-    """Return "retrying" or "given_up" for each failed timer's name.
+    """Map each failed timer's name to "retrying" or "given_up".
 
     A recurring timer that has moved on to its next run is in neither state, and is omitted.
     """
@@ -255,7 +256,7 @@ async def _blocking(
         record = Record.decode(found.items[0].value) if found.items else None
         if record is None or not record.is_recurring:
             continue
-        with suppress(ValueError):  # The timer's time zone may be unknown on this machine.
+        with suppress(ValueError):  # Skip the timer if this machine does not know its time zone.
             if is_late(record.timetable.after(claim.started), now):
                 seconds = (now - claim.started) // 1000
                 blocking[name] = f"it has been running for {seconds} s in {claim.process}"

@@ -29,7 +29,7 @@ from uring.request_handlers.timer_sets import require_set
 from uring.utils.batching import batched
 
 NAMES_PER_READ = 40
-"""The number of timers per read request.  Each has three keys, and etcd allows 128 reads."""
+"""The number of timers per read request.  Each needs three key reads, and etcd allows 128."""
 
 
 class OneTimer(Arguments, frozen=True):
@@ -136,9 +136,9 @@ def final_state(events: Sequence[Event]) -> str:
         outcomes[:1] == ["skipped"] and "cancelled" not in outcomes
     ):
         return "succeeded"
-    # Look for a cancellation in both of the last two events, because a run that was in progress can
-    # still fail after the cancellation.  The state is "gone" if a 0.4 process deleted the timer,
-    # because that release records no event.
+    # A cancellation may be the second most recent event, because a run in progress can still fail
+    # after the timer is cancelled.  "gone" means that the history does not say why the timer was
+    # deleted, as happens when a 0.4 process deletes it.
     return "cancelled" if "cancelled" in outcomes else "gone"
 
 
@@ -192,7 +192,7 @@ def _event(event: Event) -> dict[str, Any]:
 def _details(source: Record | Event | None) -> dict[str, str | None]:
     """Return the data and traceback of a timer or a history event.
 
-    The data is left as a JSON string, because JavaScript would round large numbers in it.
+    The data stays a JSON string, because a browser that parsed it would round large numbers.
     """
     return {
         "data": None if source is None else bytes(source.data).decode(errors="replace"),

@@ -63,9 +63,9 @@ _STATES = {
     "succeeded": ("succeeded",),
     "cancelled": ("cancelled",),
 }
-"""The timer states that each filter matches.  Filters not listed here do not check the state."""
+"""Maps each search filter to the timer states it matches.  Other filters ignore the state."""
 _STATUSES = {"paused": "paused", "retrying": "retrying", "given_up": GIVEN_UP}
-"""For the filters that test a timer's ``status`` field, the status that each filter requires."""
+"""Maps a search filter to the value that it requires in a timer's ``status`` field, if any."""
 
 
 class Search(Arguments, frozen=True):
@@ -118,8 +118,8 @@ async def find_names(
 class _Scan:
     """Chooses the indexes for a search, and extracts matching timer names from them.
 
-    The two due-time indexes (for timers with and without a concurrency key) can share one cursor,
-    because the keys in both start with a time.
+    A search may read two due-time indexes: one for timers with a concurrency key, and one for those
+    without.  One cursor serves for both, because all their keys start with a time.
     """
 
     keys: Keys
@@ -191,8 +191,8 @@ class _Scan:
         return replace(query, limit=SCANNED_MAX if skips_keys else search.limit, keys_only=True)
 
     def select(self, pages: dict[str, RangeResult]) -> tuple[list[str], str | None]:
-        # Stop where the first truncated page ends.  Returning later matches from another index
-        # would move the cursor past keys that have not been read yet.
+        # If some indexes have more pages, return matches only up to the earliest page end.  A later
+        # match from another index would move the cursor past keys that have not been read yet.
         ends = (_position(index, it.items[-1]) for index, it in pages.items() if it.more)
         end = min(ends, default=None)
         matches = sorted({each for index, it in pages.items() for each in self._matches(index, it)})

@@ -14,7 +14,7 @@ async def similar_set(engine: Engine, name: str, is_stale: bool = False) -> str:
     """Return a "did you mean" suffix for an error message, or "" if no set has a similar name."""
     try:
         names = await set_names(engine, PREFIX, is_stale)
-    except Forbidden:  # The token is restricted to certain sets.
+    except Forbidden:  # The token may not list all sets, so there is nothing to suggest.
         return ""
     return suggestion(name, set(names) - {name})
 
@@ -25,7 +25,7 @@ async def unknown_set(engine: Engine, name: str, is_stale: bool = False) -> str 
         anything = prefix_range(Keys(name).prefix, limit=1, keys_only=True)
         try:
             (found,) = await read(engine, anything, stale=is_stale)
-        except Forbidden:  # The token is restricted to part of the set.
+        except Forbidden:  # The token may not read the whole set, so assume that the set exists.
             return None
         if found.items:
             return None
@@ -41,8 +41,8 @@ async def require_set(engine: Engine, name: str, is_stale: bool = False) -> None
 async def set_warning(engine: Engine, name: str, is_stale: bool = False) -> dict[str, str]:
     """Return ``{"warning": ...}`` if the set is unknown, otherwise an empty dictionary.
 
-    Callers add the result to an empty reply.  They cannot raise an error instead, because existing
-    programs expect an empty result for an unknown set.
+    Callers merge this into a reply that lists no timers.  An unknown set is a warning rather than
+    an error, because existing programs expect an empty result.
     """
     message = await unknown_set(engine, name, is_stale)
     return {"warning": message} if message else {}

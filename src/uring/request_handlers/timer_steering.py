@@ -71,8 +71,8 @@ class CancelTimers(ChangingTask, frozen=True):
 
     async def run(self, engine: Engine) -> Outcome:
         keys = writable(engine, self.name)
-        # Check that the set exists only for the first page.  By a later page, the cancellations may
-        # have removed all of the set's keys.
+        # Only the first request checks that the set exists.  By the time of a later page, the
+        # cancellations may have removed all of the set's keys.
         if not self.chosen.cursor:
             await require_set(engine, self.name)
         cancellation = Cancellation(keys, self.caller, self.chosen.concurrency_key)

@@ -27,8 +27,9 @@ _log = Logger(namespace="uring.tokens")
 class Failures:
     """Counts failed authentication attempts per client address.
 
-    Exceeding the limit does not lock out valid tokens from the same address.  Secrets are too long
-    to guess, so the limit exists only to reduce load and log noise.
+    The limit on failures only reduces load and log noise.  It need not stop brute-force attacks,
+    because secrets are too long to guess.  Valid tokens therefore keep working from an address that
+    is over the limit.
     """
 
     limits: Limits
@@ -93,9 +94,9 @@ class TokenGuards:
     def authenticate(self, text: str, address: str) -> Guard:
         """Return the guard for the token that a client sent as ``text``.
 
-        Any text is accepted while the cluster has no tokens.  Raises Unauthorized if the token is
-        unknown, or TooManyFailures if ``address`` has sent too many unknown tokens.  Raises
-        Unavailable instead if this node is lagging, because it may not know the token yet.
+        An unknown token raises Unauthorized, or TooManyFailures once ``address`` has sent too many.
+        A lagging node raises Unavailable instead, because the token may be valid but not yet
+        replicated.  If the cluster has no tokens at all, any text is accepted.
         """
         access = self.engine.access
         token = access.find(text)
@@ -119,9 +120,10 @@ class TokenGuards:
     def _tokens_changed(self) -> None:
         """Close the watches and backups of clients that are no longer authorized.
 
-        This callback runs before watch events are delivered, so a client does not see changes that
-        were applied together with its token's removal.  The clients are notified in a later reactor
-        iteration, so that an exception while notifying them cannot harm the node.
+        This callback runs before watch events are delivered, so a client never sees changes from
+        the batch that removed its token.  The streams close immediately, but the clients get the
+        error in a later reactor iteration, so that an exception while sending it cannot harm the
+        node.
         """
         for guard in (self.anonymous, *self._by_token.values()):
             why = guard.check_token()

@@ -19,7 +19,7 @@ def text_or_base64(value: bytes) -> str | dict[str, bytes]:
     try:
         return value.decode()
     except UnicodeDecodeError:
-        return {"base64": value}  # dumps() base64-encodes bytes, which saves a copy.
+        return {"base64": value}  # Leave the base64 encoding to dumps(), which saves a copy.
 
 
 def key_name(key: str | bytes) -> bytes:

@@ -23,7 +23,7 @@ from uring.request_handlers.values import dumps, key_to_json, text_or_base64
 CHANNELS = {"kv": CLIENT, "mring": ring_range(DEFAULT).key, "uring": b""}
 """The internal key prefix that each channel watches.
 
-The prefix of the "uring" channel is empty, because its events are local to one node.
+The "uring" channel has no prefix, because it carries a node's local events, not key changes.
 """
 VNODES_MAX = 16_384
 """The maximum number of vnodes in one chunk of a ring snapshot."""
@@ -48,8 +48,8 @@ def _events(channel: str, notification: Notification) -> list[dict[str, Any]]:
 def last_of_revisions(batch: Sequence[Notification]) -> dict[int, Notification]:
     """Map each revision in ``batch`` to the last notification of that revision.
 
-    A client may resume after a revision only once it has received all of that revision's events.
-    The result is therefore empty if the events continue in the next batch.
+    These notifications are the points after which a client can safely resume a watch.  If the
+    events continue in the next batch, there is no such point, and the result is empty.
     """
     if batch[-1].has_more:
         return {}

@@ -124,9 +124,9 @@ PROTOCOLS: dict[Protocol, Commands] = {
 
 
 def check_as(arguments: As) -> Commands:
-    """Validate an As message, and return the commands of the protocol it names.
+    """Validate an As message, which wraps one command and names the protocol to run it in.
 
-    Raises BadRequest if the wrapped command is not allowed inside As.
+    Return that protocol's commands.  Raises BadRequest if the command is not allowed inside As.
     """
     name, _ = _split(arguments.cmd)
     if name in _NOT_IN_AS:
@@ -177,7 +177,7 @@ class _Labelled(Struct):
 
 
 def find_rid(data: bytes | Raw, is_nested: bool = False) -> int | None:
-    """Return a rejected message's rid for the error reply, or None if it has no valid rid."""
+    """Extract the request ID from a rejected message, or return None if it has no valid one."""
     try:
         (fields,) = msgspec.json.decode(data, type=dict[str, _Labelled]).values()
     except (msgspec.DecodeError, ValueError, RecursionError):

@@ -87,8 +87,8 @@ class Copy:
             if len(keys) > 1:
                 for key in keys:
                     self._delete([key])
-            # Ignore the error if the target also refused to store this key, for example as too
-            # long.
+            # If the target refused to store this key (say, it is too long), there is nothing to
+            # delete, so ignore the error.
             elif self._prefix + keys[0] not in self.refused:
                 raise
 
@@ -158,7 +158,7 @@ def _require_data_of_uring(reader: EtcdClient) -> None:
         return
     try:
         has_others = reader.has_keys(b"") and not reader.has_keys(reader.keys.removesuffix(b"kv/"))
-    except Forbidden:  # This login may read only uring's prefix.
+    except Forbidden:  # The login is restricted to uring's prefix, so skip the check.
         return
     if has_others:
         raise Stop(

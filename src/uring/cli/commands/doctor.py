@@ -93,7 +93,7 @@ def examine(
 
 
 def is_clear(view: ClusterView) -> bool:
-    """Return whether further probes are pointless, because all is well or no node responds."""
+    """Return whether probing can stop: either every cluster is healthy, or no node responds."""
     return not view.without_cluster and all(
         cluster.serves
         and all(result.read_error == "" for result in cluster.results)

@@ -50,7 +50,8 @@ class Export:
                 is_running = ephemeral_keys.is_running(key_bytes(item.key), item.lease)
                 if is_running and not self._includes_running:
                     self.left_out += 1
-                # Skip a key whose lease has just expired.
+                # A leased key is exported only if its lease still exists.  It may have just
+                # expired.
                 elif not item.lease or item.lease in ttls:
                     value = rate_limits.portable_value(item.key, item.value, item.version)
                     record = Record(item.key, value, ttls.get(item.lease))
@@ -62,9 +63,9 @@ class Export:
 class AwaitableClient:
     """Makes the blocking client's methods awaitable.  They still run in the calling thread.
 
-    Exports and imports are written as coroutines, so that tests can run them in the simulator.  The
-    commands use this adapter to run them without an event loop.  In the client's event loop,
-    reading or writing a pipe could block the loop, and Ctrl-C would have no effect.
+    Exports and imports are coroutines, so that tests can run them in the simulator.  The CLI does
+    not run them in the client's event loop, because pipe I/O could block that loop and Ctrl-C would
+    have no effect.  It uses this adapter to run them without an event loop instead.
     """
 
     def __init__(self, client: Client) -> None:

@@ -248,7 +248,8 @@ def _add(
     node_id = folder.add_node(address, node_id, names, lifetime)
     instructions.added(folder, node_id, address)
     founder = folder.introduce_to_founder(address)
-    # Compose containers mount the node folders, so the user need not copy the changed file.
+    # If the first node's configuration changed, tell the user to copy it to that node.  With
+    # Compose this is unnecessary, because the containers mount the node folders.
     if founder and not isinstance(folder, ComposeFolder):
         instructions.founder_changed(founder)
     (endpoint,) = folder.endpoints({node_id: address})

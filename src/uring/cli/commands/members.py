@@ -54,8 +54,8 @@ def list_(settings: Settings) -> None:
         each["leader"] = "leader" if each["leader"] else ""
     rows = [tuple(each.values()) for each in shown]
     show_table(rows, "id", "address", "vote", "role", "answers", "supports")
-    # The status fields call the cluster version "feature_level".  This older name is used here
-    # because nodes of every release report it.
+    # "feature_level" is the older name for the cluster version.  Read the status fields with that
+    # name, because nodes of every release report them.
     if waits_for := status.get("feature_level_waits_for"):
         names = ", ".join(map(str, waits_for))
         click.echo(

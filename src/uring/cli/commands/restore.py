@@ -17,7 +17,7 @@ from uring.server import restore as restoring
 from uring.utils.inputs.addresses import without_scheme
 
 CLOCK_SECONDS = 5.0
-"""Warn about this machine's clock if a backup's timestamp is further in the future than this."""
+"""How many seconds a backup's timestamp may be in the future before WRONG_CLOCK is shown."""
 WRONG_CLOCK = (
     "According to this machine's clock, the backup is from the future.  Fencing tokens are taken "
     "from this clock, and may be smaller than those after an earlier restore: correct the clock, "

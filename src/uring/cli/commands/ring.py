@@ -96,7 +96,8 @@ def remove(client: Client, settings: Settings, node: str) -> None:
 @with_client
 def abandon(client: Client, settings: Settings, node: str) -> None:
     """Remove a dead node and reassign its vnodes without their data."""
-    # Abandon first, because this fails without changing anything if the node is still running.
+    # Abandon the node before removing it.  If the node is still running, abandon_ring_node() fails,
+    # and the ring is left unchanged.
     taken = client.abandon_ring_node(node)
     with suppress(NotFound):  # The node may already be removed, or have no vnodes left.
         client.remove_ring_node(node)

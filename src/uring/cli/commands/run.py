@@ -2,8 +2,8 @@
 
 A witness is a small process that monitors a worker and revokes the worker's leases when the worker
 dies.  Here, the witness is the program's parent, so it also forwards signals and reaps orphaned
-processes.  ``uring lock``, ``elect`` and ``cron`` use a witness for these two jobs when they run as
-PID 1.
+processes.  When ``uring lock``, ``elect`` or ``cron`` runs as PID 1, it uses a witness just to
+forward signals and reap orphans.
 """
 
 from __future__ import annotations
@@ -59,10 +59,10 @@ def run_under_witness(command: Sequence[str], variables: Mapping[str, str]) -> N
 
 
 def reaping_orphans(act: Callable[..., None]) -> Callable[..., None]:
-    """Decorate a command so that, if it runs as PID 1, it restarts under a witness process.
+    """Decorate a command so that, if it runs as PID 1, it restarts under a supervisor process.
 
-    PID 1 inherits all orphaned processes, which remain zombies until it reaps them.  The witness
-    becomes PID 1 and does the reaping.
+    PID 1 inherits all orphaned processes, which remain zombies until it reaps them.  The supervisor
+    (the "witness") becomes PID 1 and does the reaping.
     """
 
     @functools.wraps(act)

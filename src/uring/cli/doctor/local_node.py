@@ -126,8 +126,8 @@ class LocalNode:
         found = own + [each for each in others if (each.kind, each.subject) != unreachable]
         if has_data(self.path) and is_exposed(self.path):
             found.append(data_exposed(self.name, str(self.path), "this machine"))
-        # A node in a container may have no visible process.  It also counts as running if it
-        # responds at its address.
+        # The node counts as running if its process is visible or if it responds at its address.  A
+        # process in a container may not be visible.
         there = view.at(self.address)
         runs = self.process is not None or (
             there is not None and there.answered and there.id == self.settings.node_id
@@ -211,8 +211,8 @@ class LocalNode:
         detail = ""
         if there is not None and there.answered:
             detail = f"node {there.id} of cluster {there.cluster or '(none)'} answers"
-        # The port also counts as the node's own if the response carries the node's ID.  The PIDs
-        # may not match, because a proxy may own the port or the process may not be visible.
+        # The port is this node's own if the server on it responds with the node's ID.  Comparing
+        # PIDs is not enough, because a proxy may own the port or the process may not be visible.
         is_own = detail and there is not None and there.id == self.settings.node_id
         if process is None or not (is_own or (listener and listener.pid == process.pid)):
             yield port_taken(address, listener, detail)

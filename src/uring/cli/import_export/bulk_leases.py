@@ -44,11 +44,10 @@ class BulkLeases:
         return {lease: self._ttls[lease] for lease in wanted if lease in self._ttls}
 
     async def _ask(self, command: str, name: str, values: Iterable[Any]) -> dict[Any, Any]:
-        """Run ``command`` for each value in one batch, and return the results by value.
+        """Run ``command`` for each value in one batch, and return a dictionary {value: result}.
 
         A result is None if the command failed or was not sent.  The caller must then send that
-        command on its own.  Unlike a batch, a single command is retried after a failure, and raises
-        a specific error.
+        command individually, so that the client retries it or raises a specific error.
         """
         results = dict.fromkeys(values)
         if len(results) > 1:

@@ -29,7 +29,7 @@ It is small enough to fit in a request even if JSON escaping makes the data six 
 """
 GROUP_RECORDS_MAX = 1024
 GROUP_BYTES_MAX = 4 * BATCH_BYTES_MAX
-"""The maximum data size of a group, the records that are buffered before they are stored.
+"""The maximum data size of a group.  A group is a set of records that are buffered together.
 
 Within a group, records with the same TTL share a lease.  One lease per key would be slow, and a
 cluster can have only LEASES_MAX leases.
@@ -56,10 +56,10 @@ class Import:
     """The records in the request that is in flight."""
     _leases: BulkLeases = field(init=False)
     _finds_leases: bool = field(default=False, init=False)
-    """Whether the last lookup found keys that already had a lease.
+    """Whether the last lookup found that some keys already had a lease in the cluster.
 
-    If so, the next batch probably has such keys too, so its leases are looked up before it is
-    written.
+    If so, the next batch probably has such keys too.  It then looks up the leases first, instead of
+    trying an optimistic write that would fail.
     """
 
     def __attrs_post_init__(self) -> None:
@@ -109,8 +109,8 @@ class Import:
             self._group[record.key] = record
             self._size += _size(record)
             is_full = self._size >= GROUP_BYTES_MAX or len(self._group) == GROUP_RECORDS_MAX
-            # Store the key that pauses a timer set immediately.  Otherwise, the set's timers, which
-            # follow it in the file, could be stored first and start running.
+            # If this record marks a timer set as paused, store it immediately.  Otherwise, the
+            # set's timers, which follow it in the file, could be stored first and start running.
             if is_full or is_pause(record):
                 await self._send_group()
 
@@ -133,9 +133,10 @@ class Import:
         return await self._client.look(record.key)
 
     async def _store_running(self, record: Record) -> bool:
-        """Store a running process's key, unless that key or its worker's key already exists.
+        """Store a key that belongs to a running process, and return whether it was stored.
 
-        Return whether the key was stored.
+        The key is skipped if it already exists, or if it belongs to a partition worker that is
+        already registered in the cluster.
         """
         self._sending = [record]
         worker = partitions.worker_of(key_bytes(record.key)).decode(errors="surrogateescape")
@@ -199,8 +200,8 @@ class Import:
         self._sending = batch
         timed = [each for each in batch if each.ttl is not None]
         if timed and not (self._finds_leases or _size(batch[0]) > BATCH_BYTES_MAX):
-            # Usually none of the keys has a lease yet.  Try a transaction that is conditional on
-            # that, which saves reading the keys first.
+            # Usually none of the keys has a lease in the cluster yet.  Optimistically write them in
+            # a transaction that checks this, to avoid reading the keys first.
             unleased = [compare(each.key, "lease", 0) for each in timed]
             puts = await self._puts(batch, {}, new)
             if (await self._client.txn(unleased, [put_op(*each) for each in puts])).succeeded:
@@ -217,14 +218,14 @@ class Import:
             if ttls.get(present.get(each.key, 0)) == each.ttl
         }
         puts = await self._puts([each for each in batch if each.key not in locks], kept, new)
-        # JSON escaping could push a value this large over the request limit, so do not send it as a
-        # JSON string.
+        # Do not send a very large value as a JSON string, because escaping could push it over the
+        # request size limit.  Such a record is always alone in its batch.
         if puts and _size(batch[0]) > BATCH_BYTES_MAX:
             ((key, value, lease),) = puts
             if isinstance(key_to_json(key), str):
                 await self._client.store(key, value, lease=lease)
-            # A key that is not UTF-8 can be sent only in a transaction.  Pass the value as bytes,
-            # which are sent as base64 and so still fit in the request.
+            # store() cannot send a non-UTF-8 key, so use a transaction.  Pass the value as bytes,
+            # because bytes are sent as base64, which stays within the request size limit.
             else:
                 data = value.encode() if isinstance(value, str) else value
                 await self._client.txn(then=[put_op(key, data, lease)])

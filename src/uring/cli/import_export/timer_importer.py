@@ -1,8 +1,8 @@
 """Stores the timers for ``uring import``, rebuilding their index entries.
 
-The index entries in the file are ignored, because an export is not an atomic snapshot.  A timer
-that was running or being set during the export may be missing from the exported indexes, and would
-then never run.
+The file's own index entries are ignored, because an export is not an atomic snapshot.  They may
+omit a timer that was running or being set during the export, and without an index entry that timer
+would never run.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ TIMERS_MAX = OPERATIONS_MAX // 4
 CHARACTERS_MAX = 128 * 1024
 """A batch of timers is sent once its estimated size reaches this many characters.
 
-The limit leaves room in the request for the timer that crosses it, and for index entries and
-comparisons.
+This is well below the request size limit, because the last timer can overshoot it, and the request
+also contains index entries and comparisons.
 """
 
 _INDEXES: dict[str, type[Stored]] = {
@@ -59,9 +59,9 @@ class TimerImport:
         return len(self.records) >= TIMERS_MAX or size >= CHARACTERS_MAX
 
     def take(self, record: Record) -> bool:
-        """Collect ``record`` if it is a timer, or drop it if it is an index entry.
+        """Collect ``record`` if it is a timer, or drop it if it is a timer's index entry.
 
-        Return False for any other record, which the caller must store itself.
+        Return True in both cases.  Return False for any other record, which the caller must store.
         """
         found = _KEY.fullmatch(record.key)
         if found is None or record.ttl is not None or not isinstance(key_to_json(record.key), str):
@@ -81,8 +81,9 @@ class TimerImport:
         total = len(new)
         self.records = []
         self._timers = {}
-        # Maps existing claims (keys that mark a timer as running) to their revisions.  A claim can
-        # exist without its timer, if a timer with the same name was cancelled while running.
+        # Maps each existing claim (a key that marks a timer as running) to its revision.  Even a
+        # new timer can have a claim, left by an earlier timer of the same name that was cancelled
+        # while running.
         claims: dict[str, int] = {}
         while new:
             names = [key for keys, name, _ in new for key in (keys.timer + name, keys.run + name)]

@@ -41,9 +41,10 @@ def _describe(report: Report, source: Source) -> str:
 
 
 def _reporters(report: Report, event: Event) -> str:
-    """Return the nodes that reported ``event`` as text, such as "nodes 1, 3".
+    """Return a label that lists the nodes that reported ``event``, such as "nodes 1, 3".
 
-    Return "" if all responding nodes reported the event, unless the event is a log message.
+    The label is empty if every responding node reported the event.  Log messages always get a
+    label.
     """
     answered = {source.id for source in report.sources if not source.problem}
     if set(event.reported_by) == answered and event.kind not in LEVELS:

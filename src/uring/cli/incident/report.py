@@ -199,7 +199,7 @@ def spans(report: Report, node: int) -> Iterator[Span]:
 
 
 def _is_confirmed(report: Report, event: Event) -> bool:
-    """Return whether a majority of the other nodes reported ``event``.
+    """Return whether a majority of the nodes, excluding ``event.node``, reported ``event``.
 
     Only nodes whose history covers the event's time are counted.  A single report is not enough,
     because an isolated node sees all the other nodes as down.

@@ -118,8 +118,8 @@ class ComposeFolder(ClusterFolder):
 
 def _first_port(text: str) -> int:
     """Return node 1's host port, inferred from the first node service that publishes a port."""
-    # Fall back to the default if the file is invalid.  The error matters only when a node is added,
-    # and is reported then.
+    # If the file is invalid, return the default port rather than fail.  Only adding a node needs a
+    # valid file, and that operation reports the error itself.
     with suppress(ValueError, AttributeError, TypeError):
         for service in compose_file.load(text, _FILE).get("services", {}).values():
             node = re.search(r"\bnode-([0-9]+)\b.*/etc/uring", str(service.get("volumes")))
@@ -139,8 +139,8 @@ def _host_port(entry: str | Mapping[str, Any]) -> int | None:
 def _share_key(node: Path) -> None:
     """Make the node's private key world-readable, so that the container's user can read it.
 
-    Making that user the file's owner would require root.  Other users on the host still cannot read
-    the key, because they cannot enter the cluster's folder.
+    A chown to that user would require root.  The key is still safe from other users on the host,
+    because they cannot enter the cluster's folder.
     """
     (node / "node.key").chmod(0o644)
 

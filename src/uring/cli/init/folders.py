@@ -168,9 +168,10 @@ class ClusterFolder:
     def introduce_to_founder(self, address: Address) -> Path | None:
         """Add ``address`` to the first node's peers if the cluster started with one or two nodes.
 
-        Without this, a first node whose configuration lists only itself would create a second
-        cluster after losing its disk.  Return the path of the changed configuration file, or None
-        if nothing changed.
+        If the first node loses its disk, it needs a peer to find the existing cluster.  With only
+        itself in its configuration, it would create a second cluster.
+
+        Return the path of the changed configuration file, or None if nothing changed.
         """
         founder = self.node_ids()[0]
         options = self._options(founder)
@@ -193,8 +194,8 @@ class ClusterFolder:
         """Configure the nodes to require client certificates, and issue one for the admin."""
         authority = self._authority()
         if not (self.admin / "client.pem").exists():
-            # The name contains a space, which --client does not allow.  The admin's certificate
-            # therefore never gets a role that was granted to a client's name.
+            # Use a name with a space, which --client does not allow.  No client can then have the
+            # same name, so a role granted to a client never applies to this certificate.
             write_files(self.admin, _client_files(authority, "uring admin", lifetime))
         for node_id in self.node_ids():
             if "client-ca" not in self._options(node_id):
@@ -203,8 +204,8 @@ class ClusterFolder:
     def renew(self, names: Sequence[str], lifetime: timedelta) -> dict[Path, x509.Certificate]:
         """Reissue all node and client certificates, adding ``names`` to the nodes' certificates.
 
-        The private keys stay the same.  Only the certificate files change, so a certificate and its
-        key can never end up mismatched.
+        The private keys are reused, so even a partial renewal cannot leave a certificate that does
+        not match its key.
         """
         authority = self._authority()
         certificates = {}

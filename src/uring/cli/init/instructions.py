@@ -166,8 +166,8 @@ def _quoted(path: Path) -> str:
 
 
 def _how_to_start(folder: ClusterFolder, node_id: int) -> str:
-    # The cp command preserves file modes.  Otherwise, root's umask could make the files unreadable
-    # for the service's user, which does not own them.
+    # The cp command below preserves file modes.  Otherwise, root's umask could make the copies
+    # unreadable for the user that the service runs as.
     return f"""\
   {twist_uring()} --config {_quoted(folder.configuration(node_id))}
 

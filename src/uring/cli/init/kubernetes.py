@@ -70,7 +70,7 @@ class KubernetesFolder(ClusterFolder):
         return self.manifests / _SECRETS
 
     def pods(self) -> tuple[Address, ...]:
-        """Return the pods' addresses.  The DNS resolver appends the cluster's domain to them."""
+        """Return the pods' addresses, without the cluster domain, which the DNS resolver adds."""
         domain = f"uring-nodes.{self.namespace}.svc"
         return tuple(Address(f"uring-{each}.{domain}", DEFAULT_PORT) for each in _NODE_IDS)
 

@@ -47,7 +47,7 @@ class Connection(ABC):
     def receive(self, data: bytes, now: float) -> list[Sample]:
         """Parse the responses in ``data`` into samples.
 
-        Raises a UringError if the data makes the connection unusable, as a malformed response does.
+        Raises a UringError if the connection can no longer be used, as after a malformed response.
         """
 
     async def open(self, network: Network, headers: Mapping[str, str], timeout: float) -> None:

@@ -11,7 +11,7 @@ import threading
 
 
 def _end_with_parent() -> None:
-    """Stop this process when stdin closes, which happens even if the parent is killed."""
+    """Stop this process when stdin closes, which signals that the parent exited or was killed."""
     while os.read(0, 1024):
         pass
     os.kill(os.getpid(), signal.SIGTERM)

@@ -100,9 +100,9 @@ def decode(texts: Sequence[bytes]) -> tuple[bool, list[Any], list[Any]] | None:
 def encode(arguments: Sequence[Any], results: Sequence[Any]) -> list[bytes] | None:
     """Encode the replies to requests from :func:`decode`, given the engine's ``results``.
 
-    Return None if a value is large, or if a retried put's original result is no longer fully stored
-    (Forgotten).  The caller must then convert the arguments with :func:`in_full` and build the
-    replies with the general code.
+    Return None if the fast path cannot handle a result: a large value, or a Forgotten result (a
+    retried put whose original result is no longer fully stored).  The caller must then convert the
+    arguments with :func:`in_full` and use the regular reply code.
     """
     replies = []
     for place, given in enumerate(arguments):

@@ -26,7 +26,7 @@ from uring.errors import UringError
 from uring.request_handlers import replies
 
 FIRST_PAGE_KEYS = 100
-"""The number of keys in a queue's first page, few enough for a node to read without a thread."""
+"""The number of keys in a queue's first page.  It is small, so the read needs no worker thread."""
 PAGE_KEYS = 1000
 UNUSED_SECONDS = 1.0
 """How long a queue stays cached after its last client has left."""
@@ -46,23 +46,22 @@ class Listener(Protocol):
 
 def first_page(engine: Engine, folder: bytes) -> Range:
     """Return the query for the first page of the queue whose keys start with ``folder``."""
-    # Fetch full keys from etcd: the lease IDs are needed, and etcd 3.7 omits them with keys_only.
+    # The lease IDs are needed.  etcd 3.7 omits them with keys_only, so do not use it on etcd.
     return Range(*key_range(folder[:-1]), FIRST_PAGE_KEYS, keys_only=not engine.is_remote)
 
 
 def follow(
     engine: Engine, folder: bytes, key: bytes, listener: Listener, page: RangeResult | None
 ) -> FollowedQueue:
-    """Return the cached queue for ``folder``, with ``listener`` registered for ``key``.
+    """Return the cached queue for the lock prefix ``folder``, and add ``listener`` for ``key``.
 
-    ``page`` is the result of the :func:`first_page` query, if the caller already has it.  The
-    caller must then call :meth:`FollowedQueue.start`, and :meth:`FollowedQueue.remove` when it is
-    done.
+    ``page`` is the result of the :func:`first_page` query, or None if it has not been read.  Call
+    ``start()`` on the returned queue, and ``remove()`` when the listener is no longer needed.
     """
     if page is not None and [item.name for item in page.items] == [key]:
-        # The lock is uncontended, so watch only this client's key instead of the whole queue.
-        # Watches on etcd are expensive, and the etcd engine briefly delays a watch on a lock
-        # holder's key.  If the lock is released quickly, the watch is never sent.
+        # The lock is uncontended, so watch only this client's key instead of the whole queue.  On
+        # etcd, this often avoids an expensive watch altogether: the etcd engine briefly delays a
+        # watch on a lock holder's key, and never starts it if the lock is released first.
         queue = FollowedQueue(engine, folder, key, page)
     elif folder in engine.followed_queues:
         queue = engine.followed_queues[folder]
@@ -129,8 +128,8 @@ class FollowedQueue(Sink):
     async def _read(self) -> None:
         """Load the queue's keys.
 
-        The first page may come from a stale read, because each client waits until the cached queue
-        has caught up with its own key.
+        A stale read is safe for the first page.  The watch supplies any later changes, and a client
+        does not rely on the cached queue until the queue has caught up with the client's own key.
         """
         page = self._page
         self._page = None
@@ -160,7 +159,7 @@ class FollowedQueue(Sink):
                 listener.changed(revision)
 
     def _front(self) -> Iterable[bytes]:
-        """Return the oldest key in the queue, or several keys if one transaction created them."""
+        """Return the oldest keys in the queue.  Keys that one transaction created are tied."""
         end = self.ahead(self._order[0][0] + 1) if self._order else 0
         return [name for _, name in self._order[:end]]
 
@@ -183,9 +182,9 @@ class FollowedQueue(Sink):
         changed = self._apply(batch)
         if self._listeners:
             self._tell(dict.fromkeys(self._front(), self.revision) | changed)
-        # If there are no listeners, return False so that the watch counts as idle.  An idle watch
-        # calls progress(), which closes this cached queue.  Otherwise, changes to other keys could
-        # keep an unused queue open forever.
+        # Once nobody listens, this cached queue should close.  Returning False makes the watch
+        # count as idle, so it calls progress(), which closes the queue.  If this always returned
+        # True, a steady flow of events would keep an unused queue open forever.
         return bool(self._listeners)
 
     def _apply(self, batch: Sequence[Notification]) -> dict[bytes, int]:

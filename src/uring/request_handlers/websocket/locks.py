@@ -1,8 +1,8 @@
 """Implements the Lock message: the node joins a lock's queue and waits on the client's behalf.
 
-It uses the same keys as clients that implement locking themselves (docs/reference/rest-recipes.md),
-so the two kinds of client exclude each other.  All essential state is in those keys, so a client
-can resume on any node.
+Clients can also implement locking themselves (docs/reference/rest-recipes.md).  This module uses
+the same keys, so mutual exclusion holds between both kinds of client.  All essential state is in
+those keys, so a client that reconnects can resume on any node.
 """
 
 from __future__ import annotations
@@ -106,16 +106,16 @@ class Contender:
                 self._end(replies.reply(self._arguments.rid, 404, None, self._encode))
 
     async def _find_key(self) -> int:
-        """Return the client's fencing token if its key still has that token, otherwise 0."""
+        """Return the fencing token that the client sent, or 0 if its lock key is gone or newer."""
         token = self._arguments.token
         (found,) = await read(self._engine, Range(self._key, keys_only=True))
         return token if found.items and found.items[0].create_revision == token else 0
 
     async def _create_key(self) -> tuple[int, RangeResult | None]:
-        """Create the lease and the key in one log entry, unless an earlier attempt already did.
+        """Create the lease and the lock key in one log entry, unless an earlier attempt did.
 
-        Return the fencing token (0 if the lease has expired or was revoked), and the queue's first
-        page if the same transaction read it.
+        Return (fencing token, page).  The token is 0 if the lease has expired or was revoked.  The
+        page is the start of the lock's queue, or None if the transaction did not read the queue.
         """
         given = self._arguments
         key = self._key

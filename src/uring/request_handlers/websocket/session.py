@@ -39,7 +39,7 @@ Slot: TypeAlias = tuple[replies.BatchReply, int]
 """Where a batched command's reply goes: the batch's collector, and the position in the batch."""
 
 READS_MAX = 16
-"""The maximum number of reads per engine call, which holds all their values in memory."""
+"""The maximum number of reads per engine call.  This bounds the memory that their results use."""
 WRITES_MAX = 64
 """The maximum number of writes per engine call.
 
@@ -84,8 +84,8 @@ class Session:
     """Returns a Guard, an engine restricted to the given token's permissions.  Raises a UringError
     if the token is not accepted."""
     is_multiplexed: bool = field(default=False, kw_only=True)
-    """Whether the client negotiated uring's WebSocket subprotocol.  If so, the KV protocol is
-    preselected, and reads are subject to backpressure."""
+    """Whether the client negotiated uring's WebSocket subprotocol.  If so, the client can send KV
+    commands without first selecting a protocol, and reads are subject to backpressure."""
     order: CommandOrder = field(factory=CommandOrder, kw_only=True)
     encode: replies.Encode = field(default=dumps, kw_only=True)
     """Serializes the outgoing messages for keys, leases, locks and watches."""
@@ -381,7 +381,7 @@ class _StaleGet(kv.Get, frozen=True):
 
 
 def run_commands(engine: Engine, limits: Limits, is_stale: bool, text: bytes) -> Deferred[bytes]:
-    """Run a JSON array of commands that have no rids, and return a JSON array of their replies."""
+    """Run a JSON array of commands without request IDs, and return a JSON array of replies."""
     texts = decode_list(text, limits.batch_commands)
     answers: Deferred[bytes] = Deferred()
     batch = replies.BatchReply(

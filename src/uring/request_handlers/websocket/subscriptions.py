@@ -57,8 +57,8 @@ def make_watch(arguments: WatchArguments) -> Watch:
 class SocketSink:
     """Sends one subscription's messages to the client.
 
-    A subscription without a request ID (rid) gets only events, and no other messages such as
-    Progress.
+    If the client subscribed without a request ID (rid), only events are sent.  Status messages such
+    as Progress are omitted.
     """
 
     owner: Subscriptions
@@ -158,8 +158,8 @@ class Subscriptions:
             )
 
     def add(self, rid: int, stream: Stream) -> None:
-        # The connection may have closed while the stream was being created, if the stream's first
-        # message overflowed a slow client's send buffer.
+        # Creating the stream can close the connection, if the stream's first message overflows a
+        # slow client's send buffer.
         if self._is_closed:
             stream.close()
         else:

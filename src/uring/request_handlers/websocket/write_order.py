@@ -5,9 +5,9 @@ handling:
 
 - A task is a request that makes several engine calls.  It starts only after all earlier writes have
   completed, and later writes wait until it has finished.
-- The engine does not order lease renewals.  Renewals also must not wait for tasks, which can take
-  seconds.  A renewal is therefore ordered only against grants and revocations of the same lease:
-  whichever command was sent later waits for the earlier command to complete.
+- Lease renewals are not ordered by the engine, and must not wait for tasks, which can take seconds.
+  A renewal waits only for earlier grants and revocations of the same lease, and those commands
+  likewise wait for earlier renewals.
 """
 
 from __future__ import annotations
@@ -125,8 +125,9 @@ class CommandOrder:
         try:
             while self._waiting and not self._in_task:
                 number, kind, begin = self._waiting[0]
-                # Wait only for writes that were sent earlier.  Lease renewals that were sent later
-                # bypass this queue, so a steady stream of them could otherwise block it forever.
+                # Wait only for in-flight writes that are older than this one.  Newer lease renewals
+                # can be in flight too, because they bypass this queue.  Waiting for them as well
+                # could block the queue forever.
                 if kind is not _Kind.COMMANDS and any(each < number for each in self._unanswered):
                     return
                 self._waiting.popleft()
