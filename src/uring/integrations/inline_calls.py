@@ -24,8 +24,8 @@ class InlineCalls:
     """A queue of calls that worker threads submit, and that the test's thread runs.
 
     On exit, this context manager stops its ``services``, and runs any calls that they still submit.
-    If ``raises_in_test`` is True, a call's exception is raised in the test, and the worker sees a
-    success.
+    If ``raises_in_test`` is True, an exception from a call propagates to the test instead of the
+    worker, which treats the call as successful.
     """
 
     def __init__(self, *, raises_in_test: bool = False) -> None:
@@ -66,8 +66,9 @@ class InlineCalls:
             each.stop()
         while any(each._core._is_running for each in self.services):
             self.call_next(STOP_POLL_SECONDS)
-        # A stopping service waits for its jobs, but not for a pending call of its ``rate_limit``
-        # function.  Refuse new calls and drain the queue, so that no worker thread stays blocked.
+        # A stopped service has finished its jobs, but a call of its ``rate_limit`` function may
+        # still be queued.  Refuse new calls and drain the queue, so that no worker thread stays
+        # blocked.
         with self._closing:
             self._is_closed = True
         while not self._calls.empty():

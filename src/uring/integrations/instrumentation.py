@@ -48,7 +48,7 @@ def quietly(run: Any) -> AbstractContextManager[object]:
 
 def _add_hook(context: Context) -> None:
     if _in_spans not in context.job_hooks:
-        # Insert the hook first, so that the span also covers the application's own job hooks.
+        # Put this hook at the front, so that the span also covers the application's own job hooks.
         context.job_hooks = [_in_spans, *context.job_hooks]
 
 

@@ -61,8 +61,8 @@ class _Tracer:
         # unrelated request that used the client.
         context = propagate.extract(headers, Context())
         links = []
-        # A recurring timer would extend the trace that set it forever.  Start a new trace for each
-        # attempt instead, and link it to the original one.
+        # If every run of a recurring timer joined the trace in which the timer was set, that trace
+        # would never end.  Start a new trace for each attempt, and link it to the original trace.
         if attempt.is_recurring:
             origin = trace.get_current_span(context).get_span_context()
             links = [trace.Link(origin)] if origin.is_valid else []
@@ -82,8 +82,8 @@ class _Tracer:
     def without_root_spans(self) -> AbstractContextManager[object]:
         if trace.get_current_span().is_recording():
             return nullcontext()
-        # A custom sampler may ignore the unsampled parent.  This key makes instrumentation
-        # libraries skip their spans regardless of the sampler.
+        # An unsampled parent span normally prevents child spans, but a custom sampler may ignore
+        # it.  So also set the context key that tells instrumentation libraries to create no spans.
         suppressed = set_value("suppress_instrumentation", True)
         return _attached(trace.set_span_in_context(_UNSAMPLED, suppressed))
 

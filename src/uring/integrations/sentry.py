@@ -117,8 +117,8 @@ class _Span:
         isolation.span = None
         current.span = None
         links: list[SpanLink] = []
-        # A recurring timer would extend the trace that set it forever.  Start a new trace for each
-        # attempt instead, and link it to the original one.
+        # If every run of a recurring timer joined the trace in which the timer was set, that trace
+        # would never end.  Start a new trace for each attempt, and link it to the original trace.
         if attempt.is_recurring and (found := _TRACE_HEADER.match(headers.get("sentry-trace", ""))):
             links.append({"trace_id": found[1], "span_id": found[2]})
             isolation.set_tag("uring.set_in_trace", found[1])

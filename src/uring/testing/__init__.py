@@ -1,6 +1,7 @@
 """Temporary nodes for the tests of programs that use uring or etcd.
 
-:func:`fresh_node` gives any test what pytest's ``uring_node`` fixture does, in a subprocess.
+:func:`fresh_node` runs a node in a subprocess, like pytest's ``uring_node`` fixture, but works with
+any test framework.
 
 Tests that run under Twisted's trial start the node in their own reactor::
 
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> object:
-        """Import names on first use, because pytest loads this package in every project."""
+        """Import lazily, so that pytest starts quickly in projects that do not use the fixtures."""
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         module = "node" if name in ("UringNode", "fresh_node") else "in_process"

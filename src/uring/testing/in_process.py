@@ -127,9 +127,9 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     reactor: Any = imported
     if not reactor.running:
-        # Give the reactor a clock that freezegun does not patch. freezegun's time.time() returns
-        # frozen or real time depending on the caller, so some of the reactor's timers would never
-        # fire.
+        # Give the reactor a clock that freezegun does not patch.  Under freezegun, time.time()
+        # returns frozen or real time depending on the caller, so some of the reactor's timers would
+        # never fire.
         reactor.seconds = partial(time.clock_gettime, time.CLOCK_REALTIME)
         Thread(target=reactor.run, args=(False,), name="uring-reactor", daemon=True).start()
 
@@ -138,8 +138,8 @@ def running_node(*options: str) -> Iterator[TestingNode]:
 
     node = wait_for(_start(options))
     try:
-        # Redirect the clients from this thread, not from the reactor's.  Blocking clients may wait
-        # for the node during the switch, so the reactor must stay free to respond.
+        # Redirect the clients from this thread, not from the reactor thread.  Redirecting a
+        # blocking client can wait for a response from the node, which needs the reactor.
         with redirected_to(node.endpoint):
             yield node
     finally:

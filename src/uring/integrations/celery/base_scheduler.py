@@ -36,7 +36,7 @@ class BaseScheduler(beat.Scheduler):
     def close(self) -> None:
         """Finish sending the current tasks, and disconnect from the cluster.
 
-        Celery calls this method twice, so the second call does nothing.
+        This method must be idempotent, because Celery calls it twice.
         """
         delayed, self._delayed = self._delayed, None
         if delayed is not None:
@@ -55,7 +55,7 @@ class BaseScheduler(beat.Scheduler):
         raise NotImplementedError
 
     def apply_async(self, *args: Any, **options: Any) -> Any:
-        """Send a task as Celery does, but remember any error so that the send can be retried."""
+        """Send a task as Celery does, but save any error, because ``apply_entry`` swallows it."""
         try:
             return super().apply_async(*args, **options)
         except Exception as error:
@@ -63,9 +63,10 @@ class BaseScheduler(beat.Scheduler):
             raise
 
     def _send(self, entry: beat.ScheduleEntry) -> None:
-        """Send the entry's task, and raise if that fails.
+        """Send the entry's task, and raise an exception if that fails.
 
-        This goes through Celery's ``apply_entry``, because Sentry instruments that method.
+        Sentry instruments Celery's ``apply_entry``, so call that method.  It only logs errors, so
+        :meth:`apply_async` saves them in ``_error``.
         """
         self._error = None
         try:

@@ -42,16 +42,16 @@ def connect_once(connection: Any) -> None:
 def is_refusal(error: BaseException) -> bool:
     """Return whether the task or its arguments caused ``error``, so that a retry is pointless.
 
-    Broker transports can raise any type of exception, and so can libraries such as celery-once.
-    This function therefore mostly looks at where the error was raised.  Only a SchedulingError, in
-    which beat wraps the errors from a task's ``apply_async``, can count as a refusal.
+    Beat wraps the errors from a task's ``apply_async`` in a SchedulingError, so no other error
+    qualifies.  The wrapped error is classified mostly by where it was raised, because broker
+    transports and libraries such as celery-once can raise any type of exception.
     """
     cause = error.__context__
     return isinstance(error, SchedulingError) and cause is not None and is_caused_by_task(cause)
 
 
 def is_caused_by_task(error: BaseException) -> bool:
-    """Like :func:`is_refusal`, for an error that a task's or signature's ``apply_async`` raised."""
+    """Return whether an ``apply_async`` error is the task's fault, not a failure of the broker."""
     # Check the whole exception chain, because a task's custom apply_async may have wrapped the
     # broker's error in its own.
     chain = list(_with_contexts(error))
@@ -77,7 +77,7 @@ def _arose_in_publishing(error: BaseException) -> bool:
         (frame.f_globals.get("__name__", ""), frame.f_code.co_name)
         for frame, _ in walk_tb(error.__traceback__)
     ]
-    # Sending a group or a chord also writes to the result backend.
+    # Errors from the result backend count too, because sending a group or a chord writes to it.
     if any(module.startswith(_BACKENDS) for module, _ in places):
         return not isinstance(error, NotImplementedError)
     if all(function != "send_task" for _, function in places):

@@ -37,7 +37,7 @@ log = logging.getLogger("celery.beat")
 class DelayedSender:
     """Sends delayed tasks from a background thread when they are due.
 
-    If that thread fails, the beat keeps sending its periodic tasks.
+    A failure in that thread does not stop beat from sending its periodic tasks.
     """
 
     def __init__(self, app: Celery[Any], configuration: Configuration) -> None:
@@ -54,15 +54,15 @@ class DelayedSender:
     def supervise(self) -> None:
         """Clear the reported outage if no send has failed for twice the maximum retry delay.
 
-        A failing task would have been retried by then, so it must have been cancelled, or sent by
-        another beat.
+        The task that failed would have been retried within that time.  Without a new failure, it
+        must have been sent, perhaps by another beat, or cancelled.
         """
         if time.monotonic() > self._failed_at + 2 * BACKOFF_SECONDS[1]:
             self._outage.resolve()
 
     @contextmanager
     def stopping(self) -> Iterator[None]:
-        """Stop claiming tasks.  When the block exits, wait until the current tasks are sent."""
+        """Stop claiming delayed tasks.  On exit, wait for the claimed tasks to be sent."""
         self._is_stopping = True
         deadline = time.monotonic() + STOP_SECONDS
         if self._timers is not None:
@@ -103,7 +103,7 @@ class DelayedSender:
         close_old_connections()
         try:
             signature = decode(self._app, run.data)
-            # Check all arguments first, so that a group is not sent only in part.
+            # Check every task's arguments before sending any, so that a group is never half sent.
             check_arguments(signature)
         except Exception as error:
             raise GiveUp(describe_error(error)) from error

@@ -132,11 +132,11 @@ def _change(
     change: Callable[[Timers | TimerSet], T],
     **arguments: Any,
 ) -> T | None:
-    """Call ``change`` with the timer set for delayed tasks, respecting Django's transaction.
+    """Call ``change`` with the timer set for delayed tasks.
 
-    If a transaction is open, the change takes effect on commit.  If it cannot use the outbox and
-    must be deferred, ``arguments`` are validated first, so that errors are raised before the
-    commit.
+    Inside a Django transaction, the change takes effect on commit.  If the outbox cannot be used,
+    the call itself is deferred until the commit.  In that case, ``arguments`` are validated
+    immediately, so that invalid values still raise inside the transaction.
     """
     if can_use_django_client(app, _configuration(app).client):
         from uring.integrations.django import timers

@@ -20,7 +20,7 @@ class _Registration(NamedTuple):
     app: Celery[Any]
     timers: Timers
     node: object
-    """The client's configuration object.  It identifies the test node, as each has its own."""
+    """The client's configuration, which identifies the test node because each node has its own."""
 
 
 _registered: dict[str, _Registration] = {}
@@ -41,7 +41,7 @@ def run_during_advance(app: Celery[Any], timers: Timers) -> None:
 @contextmanager
 def _inline_worker() -> Iterator[Callable[[float], None]]:
     """Yield a function that runs the next due task in the test's own thread and transaction."""
-    # With task_eager_propagates, advance() raises the task's error.
+    # Raise in the test, so that with task_eager_propagates, advance() raises the task's error.
     with InlineCalls(raises_in_test=True) as calls:
         for app, timers, node in list(_registered.values()):
             if node is _node_of(timers):

@@ -34,7 +34,7 @@ def name_of(prefix: str, entry: ScheduleEntry) -> str:
 
 
 def timetable_of(entry: ScheduleEntry) -> Timetable:
-    """Return the entry's timetable for display.  Its text is the same in every process."""
+    """Describe the entry's schedule for display.  Every process produces the same description."""
     schedule = entry.schedule
     zone = getattr(getattr(schedule, "tz", None), "key", None) or "UTC"
     if type(schedule) is schedules.schedule and not schedule.relative:
@@ -59,7 +59,10 @@ def task_id(name: str, state: State) -> str:
 
 
 def last_run_ms(entry: ScheduleEntry) -> int:
-    """Return ``last_run_at`` in milliseconds, rounded up so that it never precedes the due time."""
+    """Return the entry's ``last_run_at`` in milliseconds.
+
+    Round up, because rounding down could make the run appear earlier than its due time.
+    """
     assert entry.last_run_at is not None
     return -((_EPOCH - maybe_make_aware(entry.last_run_at)) // _MILLISECOND)
 
@@ -80,9 +83,9 @@ def follow_state(entry: ScheduleEntry, state: State) -> None:
 def is_past_deadline(entry: ScheduleEntry, due: int, last_due: int) -> bool:
     """Return whether ``beat_cron_starting_deadline`` forbids sending the task now.
 
-    If beat missed several scheduled times, from ``due`` to ``last_due``, it sends a single task for
-    all of them.  Celery checks the deadline only in ``is_due``, but uring must check it again
-    because it retries failed sends.
+    ``due`` and ``last_due`` are the first and last scheduled times that the task covers.  They
+    differ if beat missed several times.  Celery checks the deadline only in ``is_due``, but uring
+    checks it again, because it may retry a failed send after the deadline.
     """
     schedule = entry.schedule
     if not isinstance(schedule, schedules.crontab):

@@ -11,11 +11,11 @@ from celery import Celery
 
 
 class ReentrantProducers:
-    """Wraps an app's ``producer_or_acquire`` to reuse the thread's producer from :meth:`hold`.
+    """Wraps an app's ``producer_or_acquire`` so that a thread reuses the producer it already holds.
 
-    Chains and chords ignore the producer that they are given, and acquire another one from the
-    pool.  Without this wrapper, they would deadlock once every producer in the pool is held by a
-    thread that is waiting for a second one.
+    Chains and chords ignore the producer that is passed to them, and acquire a second producer from
+    the pool.  Without this wrapper, the threads could use up the pool in :meth:`hold`, and then
+    deadlock while each waits for its second producer.
     """
 
     def __init__(self, acquire: Any) -> None:

@@ -43,8 +43,8 @@ class Scheduler(BaseScheduler):
         return f"    . uring schedules -> {self._configuration.prefix}*"
 
     def setup_schedule(self) -> None:
-        # The base class does these steps in the opposite order, in which the merge removes the
-        # default entry celery.backend_cleanup again.
+        # Merge first.  The base class installs the default entries first, and the merge then
+        # removes the default celery.backend_cleanup entry.
         self.merge_inplace(self.app.conf.beat_schedule)
         self.install_default_entries(self.schedule)
 
@@ -72,7 +72,7 @@ class Scheduler(BaseScheduler):
     def sync(self) -> None:
         """Touch Celery's schedule file, because many liveness probes check its age."""
         if self._schedule_file:
-            # Uring does not need the file, so a read-only file system is not an error.
+            # uring itself does not use the file, so ignore errors such as a read-only file system.
             with suppress(OSError):
                 Path(self._schedule_file).touch()
 
@@ -91,7 +91,8 @@ class Scheduler(BaseScheduler):
         Connecting before the first task is due lets this beat take over from another without delay.
         """
         self.app.set_current()  # Celery's current app is thread-local.
-        # Check the database in another thread, so that a hanging database cannot delay tasks.
+        # Look for ignored django-celery-beat entries in a thread, so that a hanging database cannot
+        # delay tasks.
         stopped = Event()
         Thread(target=warn_of_database_entries, args=(self.schedule, stopped), daemon=True).start()
         try:

@@ -19,13 +19,13 @@ Ticks must be short, because Celery needs control to record that beat is alive, 
 an embedded beat must stop.
 """
 PAUSE_SECONDS = 0.01
-"""A minimal delay between ticks.  Celery calls ``sync`` only if a tick returns a nonzero delay."""
+"""A tiny delay to return instead of 0, because Celery calls ``sync`` only after a nonzero delay."""
 STOP_SECONDS = 3.0
 """How long shutdown waits for the last tick's requests to the cluster and the broker."""
 
 
 class Ticker:
-    """A thread that calls ``tick`` on request, and stays inside ``context`` until it is stopped."""
+    """A thread that calls ``tick`` on request.  ``context`` wraps the thread's whole lifetime."""
 
     def __init__(self, tick: Callable[[], float], context: AbstractContextManager[None]) -> None:
         # SimpleQueue is reentrant, so Celery's signal handler can call stop() even if it has
@@ -39,11 +39,11 @@ class Ticker:
         self._thread.start()
 
     def tick(self, waits_for_cluster: Callable[[], bool]) -> float:
-        """Run one tick in the thread, and return its result.
+        """Run one tick in the scheduler thread, and return its result.
 
-        During a cluster outage, this method returns before the tick has finished, and the next call
-        collects the result.  If a schedule or the broker hangs, this method blocks too, which makes
-        liveness probes fail.
+        If the tick is waiting for an unavailable cluster, return early, and let the next call
+        collect the result.  If the tick hangs in a schedule or the broker, block deliberately, so
+        that liveness probes fail.
         """
         if not self._is_busy:
             self._is_busy = True

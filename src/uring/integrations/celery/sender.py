@@ -42,7 +42,7 @@ log = logging.getLogger("celery.beat")
 
 
 class _Plan(NamedTuple):
-    """When to process an entry next.  The plan is valid only while ``stored`` is unchanged."""
+    """When to process an entry next, as long as its state still equals ``stored``."""
 
     stored: Stored
     at: datetime
@@ -67,7 +67,7 @@ class Sender:
         self._prefix = prefix
         self._ttl = timedelta(seconds=ttl)
         self._offered: list[tuple[int, int]] | None = None
-        """The ``id()`` of each published entry and its schedule, used to detect changes."""
+        """The ``id()`` of each entry and its schedule as last published, for detecting changes."""
         self._entries: dict[str, ScheduleEntry] = {}
         self._timetables: dict[str, Timetable] = {}
         self._plans: dict[str, _Plan] = {}
@@ -133,7 +133,8 @@ class Sender:
         now = self._now()
         if state is None or not self._is_adopted(name, state):
             return now
-        # Keep the entry up to date, because the state is recreated from it if it gets deleted.
+        # Copy the stored state into the in-memory entry.  If the state is deleted from the cluster,
+        # it is recreated from that entry.
         entries.follow_state(self._entries[name], state)
         current = state.current
         if current is None:
@@ -145,8 +146,8 @@ class Sender:
             return now if is_urgent else self._next_question(name, from_ms(state.next) - EARLY)
         if state.pending is None:
             return NEVER
-        # Another attempt is unfinished.  If it still holds its claim, give it ``ttl`` to finish
-        # before assuming that it hangs.  Otherwise, its beat has died, so retry now.
+        # An attempt to send the task has not ended.  If its beat still holds the claim on the run,
+        # wait ``ttl`` before assuming that it hangs.  If not, that beat has died, so retry now.
         if current.ended is None:
             return now + self._ttl if stored.claim else now
         pause = timedelta(milliseconds=state.pending - current.ended)
@@ -184,8 +185,8 @@ class Sender:
             adopted = evolve(state, timetable=timetable, next=now, former=(), external=True)
             self._wait(self._schedules.change(name, stored, adopted))
         elif (current := state.current) is not None:
-            # This is a retry of a failed send.  Advance the schedule first, so that this one task
-            # also covers any due times that have passed in the meantime.
+            # If the previous attempt has ended, it failed to send the task.  Advance the schedule
+            # before retrying, so that the retry also covers any due times that have passed since.
             if current.ended is not None:
                 state = self._ask(name, stored, state)[1]
             self._send(name, stored, state, current.due, current.attempt + 1)
@@ -199,9 +200,9 @@ class Sender:
                 self._wait(self._schedules.change(name, stored, asked))
 
     def _ask(self, name: str, stored: Stored, state: State) -> tuple[bool, State]:
-        """Call the entry's ``is_due``, and return its verdict and the updated state.
+        """Call the entry's ``is_due``, and return whether the entry is due and its updated state.
 
-        If the entry is not due, or ``is_due`` raises, this also plans the next check.
+        If the entry is not due, or ``is_due`` raises, also schedule the next ``is_due`` call.
         """
         entry = self._entries[name]
         default = self._scheduler.max_interval or DEFAULT_MAX_INTERVAL
@@ -250,7 +251,7 @@ class Sender:
             self._send_task(type(entry)(**{**vars(entry), "options": options}))
         except Exception as failure:
             error = describe_error(failure)
-            # A retry would fail the same way.  Celery has already logged the error.
+            # A message that can never be sent is not retried.  Celery has already logged the error.
             if is_refusal(failure):
                 return error, False
             text = "beat: Cannot send %s, and will try again: %s"

@@ -45,8 +45,8 @@ class DjangoConnection(Connection):
     def __init__(self, using: str) -> None:
         self._using = using
         self._connection = connections[using]
-        # An atomic block that is already open, such as a TestCase's, keeps the job's own block from
-        # committing, so the job's on_commit hooks will not run.
+        # Inside an outer atomic block, such as a TestCase's, the job's own block is only a
+        # savepoint.  It does not commit, so the job's on_commit hooks do not run.
         self._commits = not self._connection.in_atomic_block
         self.vendor = self._connection.vendor
         self.sequence_advice = (

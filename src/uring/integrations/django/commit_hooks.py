@@ -37,8 +37,8 @@ class RelayHook(Hook):
     of_transaction: dict[str, str]
 
     def __call__(self) -> None:
-        # The transaction is still open, so a test is calling the hook, as
-        # captureOnCommitCallbacks() does.
+        # If the transaction is still open, nothing has committed, and the caller is a test helper
+        # such as captureOnCommitCallbacks().
         if connections[self.using].in_atomic_block:
             self.apply()
         elif self.of_transaction:
@@ -58,8 +58,9 @@ class DirectHook(Hook):
     open_transactions: int
 
     def __call__(self) -> None:
-        # The hook is still registered, so a test is calling it without a commit.  The test may
-        # capture the hooks of only one database, so do not wait for the others.
+        # A real commit unregisters hooks before calling them, so if this hook is still registered,
+        # a test is calling it.  The test may run the hooks of only one database, so apply the
+        # change without waiting for the other databases.
         if self in waiting_hooks():
             self.open_transactions = 1
         self.open_transactions -= 1
@@ -73,8 +74,9 @@ class DirectHook(Hook):
 def open_transactions() -> list[BaseDatabaseWrapper]:
     """Return this thread's connections that have an open transaction.
 
-    Django's TestCase wraps each of its databases in a transaction.  Those transactions are ignored
-    if the code under test has opened its own.  Otherwise, only one of them is returned.
+    Django's TestCase wraps each of its databases in a transaction.  If the code under test has
+    opened its own transactions, only their connections are returned.  Otherwise, one TestCase
+    connection is returned, preferably the default database's.
     """
     found = [each for each in connections.all(initialized_only=True) if _is_in_transaction(each)]
     own = [each for each in found if not each.atomic_blocks or not _is_in_test_case(each, -1)]
@@ -104,9 +106,9 @@ def relay_on_commit(
     shared = next((each.of_transaction for each in alike), {})
     hook = RelayHook(connection.alias, outbox, list(sets), shared)
     shared.update(sets)
-    # Register the hook as robust.  An atomic job fails if its process dies before a non-robust hook
-    # has run, but a missed relay is harmless, because a worker relays the rows later.  In a
-    # TestCase, the hook is not robust, so that its errors reach the test.
+    # A missed relay is harmless, because a worker relays the rows later.  So register the hook as
+    # robust; otherwise, an atomic job would fail if its process died before the hook ran.  In a
+    # TestCase, leave the hook non-robust, so that its errors reach the test.
     connection.on_commit(hook, robust=not _is_in_test_case(connection, 0))
 
 

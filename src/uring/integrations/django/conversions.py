@@ -44,9 +44,9 @@ def as_aware(value: Any) -> Any:
 def aware_times_in_queries() -> Iterator[None]:
     """Let this thread use aware datetimes such as ``run.due`` in queries when ``USE_TZ`` is off.
 
-    PostgreSQL accepts aware datetimes, but Django's other backends raise an error.  Making
-    ``run.due`` naive is not an option: it would be ambiguous when daylight saving time ends, and
-    would break jobs that convert it themselves.
+    With ``USE_TZ`` off, every Django backend except PostgreSQL rejects aware datetimes, so convert
+    them to local time in queries.  ``run.due`` itself stays aware, because a naive time is
+    ambiguous when daylight saving time ends, and would break jobs that convert it.
     """
     backends = [] if settings.USE_TZ else connections.all()
     operations: list[Any] = [each.ops for each in backends if each.vendor != "postgresql"]

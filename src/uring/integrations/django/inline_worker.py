@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from uring.client.sync import Run
 
 _applied: WeakKeyDictionary[Hook, object] = WeakKeyDictionary()
-"""For each commit hook that was already applied, the client configuration at that time.
+"""Maps each applied commit hook to the client configuration that it was applied with.
 
-Each test node has its own configuration, so a hook is applied once per node.
+Each test node has its own configuration, so this ensures that a hook is applied once per node.
 """
 
 

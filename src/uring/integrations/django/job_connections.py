@@ -43,8 +43,8 @@ def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
 def _wait_lost(holder: Any, timeout: float | timedelta | None = None) -> Any:
     """Close this thread's idle database connections, and then call ``holder.wait_lost``.
 
-    Each partition's handler waits in its own thread, and a process can own more partitions than the
-    database allows connections.
+    Each partition's handler waits in its own thread.  If every waiting thread kept its connection,
+    a process with many partitions could exceed the database's connection limit.
     """
     if check_timeout("timeout", timeout) != 0:
         reset_queries()

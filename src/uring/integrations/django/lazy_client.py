@@ -27,15 +27,15 @@ _UNREAD = Configuration((), None, TIMEOUT_SECONDS, Limits(0, None, True, True), 
 class _Context(Context):
     """A client context that reads Django's settings lazily.
 
-    Project modules use the client at import time, so invalid settings must not raise an error until
-    later.
+    Project modules refer to the client at import time, and invalid settings must not break those
+    imports.
     """
 
     overrides = 0
     """The number of ``override_settings(URING=...)`` blocks that are currently active."""
 
     def read_settings(self) -> None:
-        """Read the settings unless that was already done.  May raise ImproperlyConfigured."""
+        """Read the settings on first use.  Raises ImproperlyConfigured if they are invalid."""
         if self._own is _UNREAD:
             given = client_configuration()
             self._configure(given._replace(follows_tests=True))

@@ -26,7 +26,7 @@ RETRY_SECONDS = 10.0
 Each hanging call occupies a thread, so this keeps threads from piling up.
 """
 _hanging: dict[str, tuple[Future[Any], float]] = {}
-"""For each database alias, the future of the last call that timed out, and when it did."""
+"""For each database alias, the future of the last call that timed out, and when it timed out."""
 
 
 class NoAnswer(Exception):
@@ -105,8 +105,8 @@ class _Loan(Generic[T]):
     def take_back(self) -> bool:
         """Take the connection back from the thread, and return whether the call has finished.
 
-        If it has not, the thread keeps the connection and closes it later, and the caller gets a
-        new one.
+        If the call is still running, the helper thread keeps the connection and closes it later,
+        and the caller gets a new connection.
         """
         self._is_abandoned = not self.outcome.done()
         self._decided.set()

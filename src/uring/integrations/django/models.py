@@ -10,7 +10,7 @@ class Fence(models.Model):
 
     kind = models.CharField(max_length=4)
     key = models.TextField()
-    """The lock's name or, for a run, the uring key that represents its schedule or timer."""
+    """The lock's name, or the cluster key of the run's schedule or timer."""
     digest = models.CharField(max_length=64)
     """A hash of ``kind`` and ``key``, because the key itself can be too long for an index."""
     run = models.CharField(max_length=64)

@@ -95,9 +95,9 @@ def _title(set_name: str) -> str:
 def change_set(
     set_name: str, using: str | None, rows: Sequence[Row], change: Callable[[], T]
 ) -> T | None:
-    """Write ``rows`` to the outbox if a transaction is open, or else call ``change()``.
+    """Write ``rows`` to the outbox if a transaction is open, or else return ``change()``.
 
-    ``change`` applies the same changes directly, and its result is returned.
+    ``change`` is a function that makes the same changes directly in the cluster.
     """
     if using is not None:
         check_alias(using)
@@ -148,11 +148,11 @@ def _change_directly(
 
 
 def flush_set(set_name: str, using: str | None, prefix: str) -> None:
-    """Relay the committed changes of the set's timers whose names start with ``prefix``."""
+    """Send the committed outbox changes to the cluster, for timers named with ``prefix``."""
     for alias in outbox_databases(using):
         flush = partial(_flush_set, set_name, alias, prefix)
-        # Flush from another thread, which has its own connection.  This connection would also see
-        # the open transaction's rows, which may still be rolled back.
+        # Inside a transaction, flush from another thread, which has its own connection.  The
+        # current connection would also see uncommitted rows, which may still be rolled back.
         if is_in_real_transaction(connections[alias]):
             with ThreadPoolExecutor(1) as thread:
                 thread.submit(call_and_clean_up, flush).result()
@@ -167,21 +167,21 @@ def _flush_set(set_name: str, alias: str, prefix: str) -> None:
 
 
 def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
-    """Return the level of access to a database's outbox, or None if it should be ignored.
+    """Return the level of access to a database's outbox, or None if the outbox should be ignored.
 
-    Raises Unavailable if a database that may have an outbox does not respond, unless
-    ``is_committed`` says that the caller's transaction has already committed.
+    Raises Unavailable if the database does not respond and may have an outbox.  If the caller's
+    transaction has already committed (``is_committed``), logs a warning and returns None instead.
     """
     outbox = _outbox_of(set_name, alias)
     may_have_outbox = _has_outbox.get(outbox, True)
     seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
         access = call_in_thread(alias, partial(_read_access, outbox, alias), seconds)
-    # This includes Django's error for a query in a test that allows no databases.
+    # Also catch the error that Django raises when a test is not allowed to use the database.
     except Exception as error:
         if isinstance(error, NoAnswer) and not may_have_outbox:
             return None
-        # Once the transaction has committed, raising would lose the change, so only warn then.
+        # Raise only before the commit.  After it, raising would lose the change, so warn instead.
         if isinstance(error, NoAnswer) and not is_committed:
             raise Unavailable(
                 f"the database {alias!r} does not answer, and its outbox may have an earlier "
@@ -192,9 +192,9 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
             f"database {alias!r}, which cannot be read: {type(error).__name__}"
         )
         return None
-    # A read-only database is normally a replica, which can be ignored.  But if it was writable
-    # before (or is the default database and has not been checked yet), assume that it is a primary
-    # in the middle of a failover, whose outbox may still have rows.
+    # A read-only database is normally a replica, which can be ignored.  But it can also be a
+    # primary during a failover, with rows still in its outbox.  Assume a failover if the database
+    # was writable before, or if this is the first check of the default database.
     is_failover = access is Access.READ_ONLY and _has_outbox.get(outbox, alias == DEFAULT_DB_ALIAS)
     _has_outbox[outbox] = access is Access.WRITABLE or is_failover
     return access if _has_outbox[outbox] else None

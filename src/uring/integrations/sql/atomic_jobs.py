@@ -1,8 +1,8 @@
-"""Runs atomic jobs: a job's work and a row that records its run commit together.
+"""Runs atomic jobs, which commit their work in the same transaction as a row that records the run.
 
-If the run is retried after that commit, inserting the row again fails, and the job is skipped.  The
-call returns normally only if this attempt or an earlier one has committed the job's work, or if the
-job's timer was cancelled or replaced.
+If the run is retried after that commit, inserting the row again fails, so the job is skipped.  An
+attempt succeeds only if it or an earlier attempt has committed the job's work, or if the job's
+timer was cancelled or replaced.  Otherwise, it raises an exception.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 
 ROW_SECONDS = 2.0
-"""How often a job that is waiting for a row lock checks that it still holds its run."""
+"""How often a job that is blocked on a database row lock checks that it still owns its run."""
 RETRY_SECONDS = 0.05
 RETRY_SECONDS_MAX = 10.0
 """The initial and maximum retry delay after a rollback that was not the job's fault."""
@@ -129,8 +129,8 @@ class AtomicJob:
         Normally, the error means that an earlier attempt has committed, so this attempt is skipped.
         Raise if the run has no row after all, or if the earlier attempt's hooks did not complete.
         """
-        # The transaction has been rolled back, so this query sees the earlier attempt's row at any
-        # isolation level.
+        # The failed insert's transaction was rolled back, so this query gets a new snapshot, and
+        # sees the earlier attempt's row at any isolation level.
         kind = self._fences.kind_of_run(self._key, self.run.id)
         if kind is None:
             error.args = (
@@ -144,21 +144,22 @@ class AtomicJob:
                 "failed or was interrupted, and cannot be retried; see the log of that attempt"
             ) from None
         self.backend.log.warning("%s is skipped: its effect is already committed", self.run.title)
-        # On a retry, the previous attempt crashed after its commit, before it could report its
-        # success.  The retry is therefore recorded as a success, not as skipped.
+        # If this attempt is a retry, the previous one committed but crashed before reporting its
+        # success.  Let the retry count as that success, and mark only a first attempt as skipped.
         if self.run.attempt == 1:
             mark_skipped(self.run)
 
     def _record_hooks(self, transaction: int | None) -> None:
-        """Check that the run's row still exists, and track the job's ``on_commit`` hooks in it.
+        """Check that the run's row still exists, and mark it if commit hooks are pending.
 
-        The row has the kind HOOKS until all hooks have returned, so that a retry can detect that
-        some of them never completed.
+        The row's ``kind`` column is HOOKS until all hooks have returned, and then RUN.  A retry
+        that finds HOOKS therefore knows that some hooks never completed.
         """
         fences = self._fences
         run = self.run
-        # If the job caught an error from raw SQL, PostgreSQL has aborted the transaction, and
-        # COMMIT would silently roll back.  This query detects that, and also an explicit rollback.
+        # COMMIT must not appear to succeed after a rollback.  The job may have rolled back
+        # explicitly, or caught an SQL error, after which PostgreSQL turns COMMIT into a silent
+        # rollback.  Looking up the run's row detects both cases.
         if not fences.is_recorded(self._key, run.id, transaction):
             raise self.connection.TransactionError(
                 "the job has rolled back its own transaction; to recover from a database "
@@ -180,9 +181,9 @@ def skip_superseded(backend: Backend, run: Run) -> None:
 
 
 def _call(job: Callable[[], object]) -> object:
-    """Call ``job``, and raise if it seems to succeed although its work would not be committed.
+    """Call ``job``, and turn an apparent success whose work would not be committed into an error.
 
-    This happens if the job calls ``sys.exit(0)``, or returns a coroutine or generator.
+    A job only appears to succeed if it calls ``sys.exit(0)``, or returns a coroutine or generator.
     """
     try:
         result = job()
@@ -190,7 +191,7 @@ def _call(job: Callable[[], object]) -> object:
         if error.code:
             raise
         raise SystemExit("the job has exited, so its transaction is rolled back") from error
-    # A decorator can hide an async function or generator from the checks at registration.
+    # Registration rejects async functions and generators, but misses those wrapped by a decorator.
     if inspect.iscoroutine(result) or inspect.isgenerator(result):
         result.close()
         raise TypeError("a job must be an ordinary function, without `async def` or `yield`")

@@ -40,8 +40,8 @@ def fenced_lock(
     if the lock and row are not acquired within ``wait`` seconds, and LockLost if the lock is lost.
     """
     wait = check_timeout("wait", wait)
-    # Get the database connection before the lock.  Otherwise, the lock's holder could wait forever
-    # for a connection, because the threads waiting for the lock have used up the pool.
+    # Connect to the database before acquiring the lock.  Otherwise, the threads waiting for the
+    # lock could use up the connection pool, and the lock's holder would wait forever to connect.
     connection.driver()
     deadline = monotonic() + (math.inf if wait is None else wait)
     left = wait

@@ -63,7 +63,7 @@ class Connection(ABC):
         """Write the ORM's pending in-memory changes to the database."""
 
     def has_required_hooks(self) -> bool:
-        """Return whether there is a pending commit hook whose failure would fail the job."""
+        """Return whether a non-robust commit hook is pending, whose failure fails the job."""
         return False
 
 

@@ -37,7 +37,7 @@ class Step(Stored, frozen=True):
     number: int = 0
 
     def timer(self) -> Record | None:
-        """Return the timer's record, shifted so that its ``after`` delay starts at the commit."""
+        """Return the timer's record, with its ``after`` delay measured from the commit."""
         if self.record is None:
             return None
         due = min(self.record.due + max(0, (self.committed or 0) - self.called), TIME_MAX)
@@ -92,9 +92,9 @@ class Series:
 
     @property
     def main(self) -> Step:
-        """The step to store in the row's columns, which is the only one that a 0.5 relay applies.
+        """The step to store in the row's columns.  Relays from release 0.5 apply only this step.
 
-        This is the last ``set`` that can replace a timer (``replace=True`` or "unless_waiting"), or
+        It is the last ``set`` that can replace a timer (``replace=True`` or "unless_waiting"), or
         else the first ``set``.  It is a cancellation only if the series contains no ``set``.
         """
         sets = [each for each in self.steps if each.record is not None] or self.steps
@@ -117,14 +117,15 @@ class Series:
         if step.replace is True:
             kept = [each for each in self.steps if each.record is None]
         else:
-            # Among steps with the same ``replace`` option, the first one wins, unless it has
-            # already been relayed.  Keep that step and the new one, and drop the ones in between.
+            # Of the steps with the same ``replace`` option, only the first unrelayed one can take
+            # effect.  That is the oldest step or, if that was already relayed, a later one.  Keep
+            # the oldest step and the new step, and drop those in between.
             repeated = [each for each in self.steps if each.replace == step.replace][1:]
             kept = [each for each in self.steps if each not in repeated]
         return Series(self.id, (*kept, step)) if kept else newer
 
     def as_change(self, name: str, relayed: int = -1) -> TimerChange | None:
-        """Combine the steps numbered above ``relayed`` into one change, if there are any."""
+        """Combine any steps after step number ``relayed`` into one change, or return None."""
         steps = [each for each in self.steps if each.number > relayed]
         if not steps:
             return None
@@ -138,7 +139,7 @@ class Series:
 
 @frozen
 class _Combined(TimerChange):
-    """Several steps applied in one cluster transaction, so that no run can start between them."""
+    """Several changes to one timer, applied atomically so that no run can start between them."""
 
     later: Sequence[TimerChange] = ()
 

@@ -1,9 +1,9 @@
 """The fence table, which stores the fencing token of each lock, and a row for each committed run.
 
-Normally, a lock's row is enough to prove that the holder's token is at least as new as the last
-committed one.  The row cannot prove this if it was deleted, or if its token came from a previous
-cluster.  In that case, uring locks the row and asks the cluster whether the lock is still held.  It
-is therefore safe to delete rows, and to switch to a new cluster without resetting the table.
+A lock's holder may commit if its token is at least as high as the token in the lock's row.  If the
+row is missing or has a higher token, uring locks the row and asks the cluster whether the lock is
+still held.  It is therefore safe to delete rows, and to switch to a new cluster, whose tokens may
+be lower, without resetting the table.
 
 This SQL table is unrelated to the outbox's fence keys, which are stored in the cluster.
 """
@@ -35,13 +35,14 @@ from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 LOCK = "lock"
 RUN = "run"
 HOOKS = "hook"
-"""The ``kind`` of a row whose run has committed but has not finished its ``on_commit`` hooks.  The
-row keeps the same digest when its kind changes.
+"""The ``kind`` of a run's row while the job's ``on_commit`` hooks have not finished.
+
+The row's digest is computed from the kind RUN, so it does not change with the kind.
 """
 KEEP_DAYS = 7
 """The default number of days after which a row is deleted."""
 DELETED_AT_ONCE = 100
-"""Each insert also deletes up to this many old rows of its kind, so no cleanup job is needed."""
+"""The maximum number of old rows deleted after each insert.  This replaces a cleanup job."""
 CLEAN_UP_SECONDS = 0.05
 """How long cleanup waits for an old row that another transaction has locked."""
 _TRANSACTION = "txid_current()"
@@ -84,7 +85,7 @@ def confirm(backend: Backend, holder: Holder) -> None:
 
 
 def while_held(backend: Backend, holder: Holder, call: Callable[[], Any]) -> Any:
-    """Retry ``call`` until it succeeds, or raise LockLost if ``holder`` is lost first."""
+    """Call ``call``, and retry after transient errors.  Raises LockLost if ``holder`` is lost."""
     while True:
         require_held(holder)
         try:
@@ -107,7 +108,10 @@ class Fences:
     connection: Connection
 
     def check_token(self, lock: Holder) -> None:
-        """Lock the fence row and store ``lock``'s token, or raise LockLost if it is outdated."""
+        """Store ``lock``'s token in its fence row, or raise LockLost if the token is outdated.
+
+        The row stays locked until the transaction ends.
+        """
         is_proven = self.connection.update(
             f"UPDATE {self.connection.fence_table} SET token = :token, used = {_day(self.backend)} "
             "WHERE digest = :digest AND run = '' AND token <= :token",
@@ -118,8 +122,8 @@ class Fences:
             update = "DO UPDATE SET token = excluded.token, used = excluded.used"
             self._insert(LOCK, lock.name, "", lock.token, f"ON CONFLICT (digest, run) {update}")
             confirm(self.backend, lock)
-            # Check first instead of always registering the cleanup hook.  Otherwise, users' tests
-            # that capture ``on_commit`` hooks would always see an extra one.
+            # Register the cleanup hook only if there are old rows.  Otherwise, users' tests that
+            # capture ``on_commit`` hooks would always see an extra hook.
             if self._has_old_locks():
                 self._clean_up_later(LOCK)
         require_held(lock)
@@ -136,11 +140,11 @@ class Fences:
         return int(rows[0][0]) if rows else None
 
     def is_recorded(self, key: str, run_id: str, transaction: int | None) -> bool:
-        """Return whether the row inserted by :meth:`record_run` still exists (was not rolled back).
+        """Return whether the row inserted by :meth:`record_run` has not been rolled back.
 
-        On PostgreSQL, an unchanged transaction ID proves this without reading the table.  That
-        matters at the SERIALIZABLE isolation level, where concurrent jobs that read the table would
-        cause each other's serialization failures.
+        On PostgreSQL, first compare transaction IDs: if the ID is unchanged, there was no rollback.
+        This avoids reading the table, which at the SERIALIZABLE isolation level would cause
+        serialization failures between concurrent jobs.
         """
         if transaction is not None:
             [(current,)] = self.connection.execute(f"SELECT {_TRANSACTION}")

@@ -28,7 +28,7 @@ def outbox_name(assignments: str) -> str:
 
 
 def item_set_name(name: str) -> str | None:
-    """Reverse :func:`outbox_name`, or return None if ``name`` belongs to a timer set."""
+    """Return the assignment set's name for the outbox name ``name``, or None for a timer set."""
     return name.removeprefix(PREFIX) if name.startswith(PREFIX) else None
 
 

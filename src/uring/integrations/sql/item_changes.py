@@ -1,8 +1,8 @@
-"""Builds the outbox rows for adding and removing items, and applies those rows to the cluster.
+"""Builds the outbox rows for adding and removing assignment items, and applies them to the cluster.
 
-Each row represents its item as a timer whose ``data`` is the item's stored value.  This lets items
-reuse the timers' code for merging, ordering and deduplicating rows.  The other timer fields are
-placeholders.
+An item's row is encoded like a timer's row, so that items can reuse the code that merges, orders
+and deduplicates timer rows.  The ``data`` field holds the item's stored value, and the other timer
+fields hold placeholders.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ from uring.integrations.sql.outbox_table import Row, timer_digest
 
 _NO_TIMETABLE = Timetable(None, None, "UTC")
 _BATCH_ITEMS = OPERATIONS_MAX // 3
-"""The most items per cluster transaction.  Each needs up to three operations and comparisons."""
+"""The maximum number of items per cluster transaction.
+
+Each item needs up to three operations and three comparisons.
+"""
 
 
 def rows_to_add(assignments: Any, name: str, data: Any) -> list[Row]:
@@ -91,9 +94,9 @@ def _take_batch(queue: deque[TimerChange]) -> list[TimerChange]:
 async def _apply(calls: KeyCalls, keys: Keys, batch: Sequence[TimerChange]) -> dict[str, Changed]:
     """Apply ``batch`` in one cluster transaction, and return the result for each item by name.
 
-    To save a round trip, the first try assumes that the added items do not exist yet.  If the
-    transaction fails, it returns the current keys, and is retried without the changes whose
-    conditions do not hold.
+    To save a round trip, the first attempt assumes that the items being added do not exist yet.  A
+    failed transaction returns the items' current values.  The next attempt then leaves out the
+    changes whose conditions those values do not meet.
     """
     tries = calls._tries(f"the item {batch[0].name!r}")
     results = {each.name: Changed(False, False, None, None) for each in batch}

@@ -57,8 +57,10 @@ ANSWER_SECONDS = 0.3
 RELAY_SECONDS = 0.5
 """The total time to spend relaying after a commit.  The sweeper relays any remaining rows."""
 BUSY_SECONDS = 0.1
-"""How long to wait for SQLite's write lock after a commit.  The job of the timer that was just set
-may already be holding that lock.
+"""How long a relay waits for SQLite's write lock after a commit.
+
+The wait is short, because the timer that was just set may already be running a job that holds the
+lock.
 """
 _POLL_SECONDS = 0.05
 
@@ -69,11 +71,11 @@ def sets_by_digest(rows: Iterable[Row]) -> dict[str, str]:
 
 
 def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
-    """Split the digests into batches that each belong to a single timer set.
+    """Split the rows' digests into batches that each belong to a single timer set.
 
-    The digests are deliberately not sorted.  A digest's first byte selects its fence key, and a
-    cluster transaction can apply only one row per fence key, so sorted batches would need more
-    transactions.
+    Do not sort the digests.  A digest's first byte selects its fence key, so sorting would put rows
+    with the same fence key in the same batch.  Each of those rows would then need its own cluster
+    transaction.
     """
     grouped = defaultdict(list)
     for digest, timers in sets.items():
@@ -97,7 +99,7 @@ class Outbox:
     def after_commit(self, sets: Mapping[str, str]) -> None:
         """Relay a committed transaction's rows.  This waits only briefly, and never raises.
 
-        ``sets`` comes from :func:`sets_by_digest`.
+        ``sets`` maps each row's digest to the name of its timer set.
         """
         backend = self.backend
         sweeper = None
@@ -139,8 +141,9 @@ class Outbox:
         self, sweeper: Sweeper, relay: Relay, timers: str, digests: Collection[str], now: int
     ) -> bool:
         if sweeper.unreachable:
-            # Leave the rows to the sweeper, but store their commit time now.  ``after`` delays
-            # start at that time, so the outage does not make the timers late.
+            # The cluster is down, so leave the rows to the sweeper.  Claiming them records their
+            # commit time, from which ``after`` delays are measured, so the outage does not extend
+            # those delays.
             relay.table.claim(digests, now)
             return False
         expected = relay.deleted + len(digests)
@@ -196,8 +199,8 @@ class Outbox:
                     relay.relay(timers, claims)
             if relay.undecodable:
                 raise Unavailable(undecodable(relay.undecodable[0]))
-            # Stop waiting for a row that has changed since it was applied here.  That change was
-            # made after this call began, so the caller does not need it to be flushed.
+            # If a row that this call applied has changed again, stop waiting for it.  The new
+            # change was made after the flush began, so the flush does not have to include it.
             applied = {row.digest: row.change_id for row in relay.applied}
             waiting = {
                 row.digest: row.series_id
@@ -246,9 +249,10 @@ class Outbox:
             self._overwrite_waiting_rows(rows)
 
     def _overwrite_waiting_rows(self, cancellations: Collection[Row]) -> None:
-        """Replace pending rows with ``cancellations``, when the cluster is too full to relay them.
+        """Overwrite the cancelled timers' pending outbox rows with ``cancellations``.
 
-        Otherwise, those rows would recreate the cancelled timers once the cluster has space again.
+        Called when the cluster is too full to accept the pending rows.  If those rows stayed, they
+        would recreate the cancelled timers once the cluster has space again.
         """
         backend = self.backend
         waiting = {row.digest for row in self._table.read([it.digest for it in cancellations])}

@@ -1,12 +1,12 @@
 """Fence keys, which keep relayed changes in order and prevent duplicates.
 
-A *fence* is one of 64 keys that each timer set has in the cluster.  A relay applies an outbox row
-only if the timer's fence is unchanged since before the row was read.
+Each timer set has 64 *fence* keys in the cluster, and each timer maps to one of them.  A relay
+reads the fence and then the outbox row, and applies the row only if the fence is still unchanged.
 
-The same transaction stores a *receipt* in the fence, which marks the row as applied.  The receipt
-stays as long as the row exists.  So if a relay crashes before it deletes the row, the change is not
-applied again, even if the timer has finished by then.  The next relay that writes to the fence
-drops the receipts of deleted rows.
+The cluster transaction that applies a row also stores a *receipt* for it in the fence.  If the
+relay crashes before it deletes the row, the receipt stops other relays from applying the row again,
+even if the timer has finished by then.  Once the row is deleted, the next write to the fence drops
+the receipt.
 """
 
 from __future__ import annotations
@@ -31,14 +31,15 @@ FENCES = 64
 RECEIPTS_MAX = 100
 """The maximum number of receipts in one fence key."""
 FOREIGN_RECEIPT_MS = 7 * 86_400_000
-"""How long to keep receipts written for another database's outbox, in milliseconds.
+"""How long a fence keeps the receipts for another database's outbox rows, in milliseconds.
 
-A relay cannot see whether those rows still exist, so their receipts expire by age instead.
+A receipt is normally dropped once its row is deleted.  A relay cannot see the rows of another
+database, so it drops their receipts by age instead.
 """
 
 
 class Receipt(Stored, frozen=True, array_like=True):
-    """Proof that an outbox row has been applied, up to and including step ``number``."""
+    """Records that an outbox row's changes were applied, up to and including step ``number``."""
 
     digest: str
     series: str
@@ -61,16 +62,17 @@ class _Value(Stored, frozen=True):
 class Fence:
     key: str
     is_unchanged: tuple[dict[str, Any], ...]
-    """Transaction conditions that fail if another process has since written to the key."""
+    """Transaction conditions that hold as long as no other process writes to the key."""
     receipts: tuple[Receipt, ...] = ()
     continues: bool = False
-    """Whether the key's last writer may still apply more rows without rereading them."""
+    """True if the relay that last wrote this key may have more rows queued to apply."""
 
     @classmethod
     def of(cls, key: str, item: Item | None) -> Self:
         if item is None:
             return cls(key, (compare(key, "revision", 0),))
-        # Release 0.5 stores only a token in the key, without receipts.
+        # Release 0.5 stores a plain token in the key.  Treat that as a fence with no receipts,
+        # whose writer may still have more rows to apply.
         value = _Value.of(item) or _Value((), continues=True)
         is_unchanged = compare(key, "revision", item.revision)
         return cls(key, (is_unchanged,), value.receipts, value.continues)
@@ -118,7 +120,7 @@ class Fence:
 
 
 def keys_of(name: str) -> Keys:
-    """Return the key layout for the timer set or assignment set that outbox rows call ``name``."""
+    """Return the cluster key layout of a timer set or assignment set, given its outbox name."""
     items = item_set_name(name)
     return timers.Keys(name) if items is None else assignments.Keys(items)
 
@@ -139,9 +141,9 @@ async def read_fences(keys: Keys, wanted: Collection[str], calls: KeyCalls) -> d
 async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCalls) -> None:
     """Rewrite these timers' fence keys, so that the cluster rejects any relay still in flight.
 
-    Call this before changing a timer directly, without the outbox.  Relays from release 0.5 neither
-    read nor write receipts, so a slow relay could otherwise reapply a row that has already left the
-    outbox, and undo the direct change.
+    Call this before a change that bypasses the outbox.  Otherwise, a slow relay could still apply a
+    row that another relay has already applied and deleted, and so undo the change.  Receipts cannot
+    prevent that, because relays from release 0.5 neither read nor write them.
     """
     wanted = sorted({fence_key(keys, digest) for digest in digests})
     fences = list((await read_fences(keys, wanted, calls)).values())
@@ -150,9 +152,8 @@ async def refuse_older_relays(keys: Keys, digests: Iterable[str], calls: KeyCall
         if (await each.txn(conditions, [fence.interrupt() for fence in fences])).succeeded:
             return
         current = await read_fences(keys, [fence.key for fence in fences], each)
-        # A fence that another process has just changed already rejects older relays.  Retry only
-        # the unchanged fences, and those whose last writer may still apply rows that it read
-        # earlier.
+        # Another process changed at least one fence, and that change already blocks older relays.
+        # So retry only the unchanged fences, and those whose writer may have more rows to apply.
         fences = [it for it in current.values() if it in fences or it.continues]
         if not fences:
             return

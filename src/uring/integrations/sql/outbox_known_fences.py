@@ -11,15 +11,15 @@ from uring.integrations.sql.outbox_fences import Fence
 
 FENCES_MAX = 1024
 CONFIRMATIONS = 8
-"""How many consecutive reads must match the cache before it is used again after a mismatch."""
+"""After a stale entry is found, the cache is bypassed until this many reads in a row match it."""
 
 
 class KnownFences:
-    """A cache of the fence keys that this process wrote most recently.
+    """A cache of the fence keys that this process wrote most recently, which saves reading them.
 
-    A stale entry is safe, because the cluster rejects a change that is based on it.  However, that
-    costs more than reading the key would have, so the cache is bypassed while other processes are
-    writing to the same fences.
+    A stale entry is safe, because the cluster rejects any transaction that is based on it.  But a
+    rejected transaction costs more than a read, so the cache is bypassed while other processes are
+    writing to the same fence keys.
     """
 
     def __init__(self) -> None:
@@ -30,8 +30,9 @@ class KnownFences:
         """Cache ``fence``, which this process has just written at ``revision``."""
         if len(self._fences) >= FENCES_MAX:
             self._fences.clear()
-        # Compare both the revision and the value.  ``Fence.interrupt`` can rewrite the key with the
-        # same value, and a cluster restored from a backup can reuse a revision.
+        # Check both the revision and the value, because neither is enough alone.
+        # ``Fence.interrupt`` can rewrite the same value, and a cluster restored from a backup can
+        # reuse a revision.
         conditions = (compare(fence.key, "revision", revision), *fence.is_unchanged)
         self._fences[fence.key] = evolve(fence, is_unchanged=conditions)
 

@@ -1,14 +1,14 @@
 """Relays outbox rows: applies each one to the cluster once and in order, and then deletes it.
 
-Several processes can relay the same timer's row concurrently.  To keep an older change from
-overwriting a newer one, each timer maps to one of its set's 64 *fence* keys in the cluster.  A
-relay first reads the fence key (or takes it from a cache), and then reads the outbox row.  It
-applies the change only if the fence key is unchanged, and writes a receipt to that key in the same
-transaction.  So if a relay with a newer row commits first, the slower relay is rejected, and has to
-reread the row.
+Several processes can relay the same timer's row concurrently, and an older change must never
+overwrite a newer one.  To ensure that, each timer maps to one of its set's 64 *fence* keys in the
+cluster.  A relay first reads the fence key (or takes it from a cache), and then reads the outbox
+row.  It applies the change only if the fence key is unchanged, and writes a receipt to that key in
+the same transaction.  So if a relay with a newer row commits first, the slower relay is rejected,
+and has to reread the row.
 
 The timer's own key cannot serve as the fence, because it is deleted when the timer finishes or is
-cancelled.  No database lock is held during requests to the cluster.
+cancelled.  Relays hold no database lock while they wait for the cluster.
 """
 
 from __future__ import annotations
@@ -60,7 +60,10 @@ def by_set(claims: Iterable[Claim]) -> dict[str, list[Claim]]:
 class _Snapshot(NamedTuple):
     fences: dict[str, Fence]
     rows: dict[str, Row]
-    """The claimed rows and the rows that receipts refer to, all read after ``fences``."""
+    """The claimed rows, and the rows that have a receipt in ``fences``, by digest.
+
+    The rows must be read after the fences.
+    """
 
 
 @define
@@ -77,7 +80,7 @@ class Relay:
     """How long to keep retrying changes that conflict with other relays."""
     known_fences: KnownFences = field(factory=KnownFences)
     deadline: float = math.inf
-    """The time (by ``runtime.seconds()``) after which no new round of changes is started."""
+    """The ``runtime.seconds()`` time after which the relay stops sending further changes."""
     deleted: int = field(default=0, init=False)
     applied: list[Row] = field(factory=list, init=False)
     """The rows that have reached the cluster, whether or not they could be deleted."""
@@ -98,8 +101,8 @@ class Relay:
         try:
             fences = self.known_fences.recall(wanted) or self._read_fences(keys, wanted)
         except Exception:
-            # Store the rows' commit time anyway.  ``after`` delays start at that time, so a cluster
-            # outage does not make the timers late.
+            # Claim the rows anyway, to record their commit time.  ``after`` delays are measured
+            # from that time, so a cluster outage does not extend them.
             self.table.claim(digests, now)
             raise
         claimed = self.table.claim_and_read(digests, now, _named_digests(fences))
@@ -174,9 +177,10 @@ class Relay:
         return refused
 
     def _delete(self, applied: Sequence[Row], rows: dict[str, Row]) -> None:
-        """Delete the ``applied`` rows from the outbox table.
+        """Delete the ``applied`` rows from the outbox table and from ``rows``.
 
-        They are also removed from ``rows``, so that the next write to a fence drops their receipts.
+        A fence keeps receipts only for rows that still exist, so its next write drops these rows'
+        receipts.
         """
         self.applied += applied
         for digest in self.table.delete(applied) if applied else ():
@@ -186,9 +190,9 @@ class Relay:
     def _cancel_without_receipts(self, keys: Keys, claimed: Mapping[str, str]) -> None:
         """Apply only the cancellations, because a full cluster accepts deletes but no other writes.
 
-        The fence keys cannot be written either, so a slow relay could still apply an older change
-        and recreate a timer.  The rows therefore stay in the outbox until they can be relayed
-        normally.
+        Leave the rows in the outbox, to be relayed again once the cluster has space.  Until then,
+        the fence keys cannot be updated, so a slow relay could still apply an older change and
+        recreate a cancelled timer.
         """
         fences, rows = self._read(keys, claimed)
         changes = []

@@ -39,8 +39,8 @@ SILENCE_SECONDS = 20.0
 def is_cluster_outage(error: UringError) -> bool:
     """Return whether ``error`` means that the cluster is unavailable, so relaying should pause.
 
-    DiskFull does not count, because a full cluster still accepts cancellations for other timer
-    sets.
+    DiskFull does not count.  A full cluster still accepts cancellations, so the relay should go on
+    to the other timer sets.
     """
     return is_transient(error) and not isinstance(error, DiskFull)
 
@@ -54,10 +54,10 @@ class Sweeper:
 
     def __init__(self, backend: Backend) -> None:
         self.unreachable: str | None = None
-        """The name of the timer set whose relay found the cluster unavailable, or None.
+        """The name of a timer set that could not be relayed because the cluster is down, or None.
 
-        While this is set, commits leave their rows to the sweeper instead of waiting for the
-        cluster.
+        While this is not None, a commit does not wait for the cluster, and the sweeper relays its
+        rows later.
         """
         self.known_fences = KnownFences()
         """The cache of fence keys, shared by the relays that run right after a commit."""
@@ -180,7 +180,9 @@ class Sweeper:
                     # The error may affect only this timer set, so continue with the others.
                     self._problems.set_refused(timers, error)
         except RowBusy:
-            pass  # If the database stays locked, check_backlog() reports the waiting row.
+            # Retry in the next sweep.  If the database stays locked, check_backlog() reports the
+            # delay.
+            pass
         for row in relay.undecodable:
             self._problems.row_undecodable(row)
         if not relay.deleted:
@@ -229,8 +231,8 @@ class Sweeper:
 
     async def _unless_stopped(self, request: Callable[[], Awaitable[T]]) -> T:
         if not self._is_stopped:
-            # Suspend the watchdog, which is only for the database.  Cluster requests have their own
-            # timeout.
+            # Suspend the watchdog that detects a hanging database.  This request goes to the
+            # cluster, and has its own timeout.
             self._last_progress = math.inf
             task = self._runtime.start(request(), self._changed.notify)
             try:

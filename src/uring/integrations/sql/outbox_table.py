@@ -42,8 +42,9 @@ from uring.utils.batching import batched
 
 BATCH_ROWS = 500
 CLAIM_SECONDS = 3
-"""How long other relays skip a row that one relay has claimed.  Claims only avoid duplicate work;
-the fence keys are what keeps changes in order.
+"""How long other relays skip a row after one relay has claimed it.
+
+A claim only avoids duplicate work.  The order of changes is guaranteed by ``outbox_fences.py``.
 """
 GRACE_SECONDS = 1
 """How long background relays skip a new row, so that the committing process can relay it first."""
@@ -76,11 +77,13 @@ class Row(NamedTuple):
     """The encoded timer, or None for a cancellation.  See :mod:`change_series`."""
     replaces: bool
     keep: int | None
-    """The timer set's ``keep`` option, stored so that a relay in another program can apply it."""
+    """The timer set's history retention, for relays that do not know the set's options."""
     called: int
     committed: int | None
-    """The commit time, from which the timer's ``after`` delay is measured.  It is set only once,
-    because ``run.id`` depends on it.
+    """The time at which the row's transaction committed, or None if that is not yet recorded.
+
+    The timer's ``after`` delay starts at this time.  It is never updated once it is set, because
+    ``run.id`` depends on it.
     """
 
     @property
@@ -101,12 +104,12 @@ class Row(NamedTuple):
 
     @property
     def series_id(self) -> str:
-        """The ID of the row's series of changes.  Unlike ``change_id``, it survives an append."""
+        """The ID of the row's series of changes.  Merging in a step changes only ``change_id``."""
         series = self.series
         return self.change_id if series is None else series.id
 
     def as_change(self, relayed: int = -1) -> TimerChange | None:
-        """Combine the row's steps numbered above ``relayed`` into one change.
+        """Combine the row's steps after step number ``relayed`` into one change.
 
         Returns None if there are no such steps, or if this release cannot decode the record.
         """
@@ -144,7 +147,7 @@ class Claimed(NamedTuple):
 
     rows: list[Row]
     others: list[Row]
-    """The rows from the ``others`` argument that exist, and were not claimed by this call."""
+    """The additional rows requested with ``others``, except those that were deleted or claimed."""
     identity: str | None
     """The outbox's ID (see :meth:`OutboxTable.identity`), or None if no row was claimed."""
 
@@ -155,8 +158,9 @@ def timer_digest(timers: str, name: str) -> str:
 
 def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) -> bool:
     """Write ``rows`` in the caller's transaction, or return False if the table is not writable."""
-    # On SQLite, skip this check and handle a missing table below.  The check is a read, and a
-    # SQLite transaction that has already read fails instead of waiting for the write lock.
+    # On SQLite, skip the access check, and catch the error for a missing table below instead.  The
+    # check is a read, and once a SQLite transaction has read, its first write fails instead of
+    # waiting for the write lock.
     if connection.vendor != "sqlite" and outbox_access(backend, connection) is not Access.WRITABLE:
         return False
     prefix = backend.prefix
@@ -183,7 +187,7 @@ def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) 
 
 
 def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) -> list[Row]:
-    """Insert each row whose timer has no row yet.  Lock and return the others' existing rows."""
+    """Insert ``rows``.  If a timer already has a row, lock and return the existing row instead."""
     values = []
     parameters = {"prefix": prefix}
     for index, row in enumerate(rows):
@@ -204,8 +208,9 @@ def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) 
 def _merge(connection: Connection, prefix: str, waiting: Row, newer: Row) -> bool:
     """Merge ``newer`` into the existing row ``waiting``.  Return False if that row has changed."""
     merged = waiting.followed_by(newer)
-    # ``created`` must be updated whenever ``called`` is.  The sweeper uses their difference to
-    # convert the database's time to the writer's clock when it fills in a missing commit time.
+    # ``called`` (writer's clock) and ``created`` (database's clock) must record the same moment, so
+    # update them together.  The sweeper uses the offset between them to fill in a missing commit
+    # time.
     created = "created" if merged.called == waiting.called else _NOW[connection.vendor]
     assignments = ", ".join(f"{each} = :{each}" for each in _MERGED)
     count = connection.update(
@@ -248,8 +253,8 @@ def _on_unlocked_rows(statement: str, condition: str, returned: str) -> str:
 class OutboxTable:
     """The queries that relays run.  Each query is its own transaction, and skips locked rows.
 
-    Rows with a different prefix are ignored, because they were copied from another environment's
-    database.
+    The queries ignore rows whose ``prefix`` column differs from the backend's prefix, because such
+    rows were copied from another environment's database.
     """
 
     backend: Backend
@@ -323,10 +328,10 @@ class OutboxTable:
     def claim_and_read(
         self, digests: Collection[str], now: int, others: Collection[str]
     ) -> Claimed:
-        """Like :meth:`claim`, but return whole rows, and also read the rows in ``others``.
+        """Like :meth:`claim`, but return whole rows, and also read the rows listed in ``others``.
 
-        Those rows have usually been deleted.  The claiming statement therefore only counts them,
-        and a second query reads them if any still exist.
+        The other rows have usually been deleted already.  To save a query, the claiming statement
+        counts them, and they are read only if any still exist.
         """
         listed, parameters = sql_list("digest", digests)
         named, more = sql_list("other", others)
@@ -348,7 +353,7 @@ class OutboxTable:
         return Claimed(rows, [] if is_complete else self.read(sorted(unread)), identity)
 
     def set_commit_time(self, digests: Collection[str], time: int) -> None:
-        """Store ``time`` as the commit time of the rows that have none and were written by then."""
+        """Set the rows' missing commit times to ``time``, except in rows changed after ``time``."""
         listed, parameters = sql_list("digest", digests)
         condition = f"digest IN {listed} AND committed IS NULL AND called <= :time"
         self._write("UPDATE {table} SET committed = :time", condition, time=time, **parameters)
@@ -360,12 +365,12 @@ class OutboxTable:
             f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition} LIMIT 1"
         ):
             return []
-        # Order by the random change_id to spread the batch over many fence keys.  Rows are inserted
-        # in digest order, so adjacent rows share a fence key, and would have to be relayed one by
-        # one.
+        # Shuffle the rows by ordering on the random change_id.  In insertion (digest) order,
+        # adjacent rows share a fence key, and a cluster transaction can apply only one row per
+        # fence key.
         condition += f" ORDER BY claimed_until, change_id LIMIT {BATCH_ROWS}"
-        # A missing commit time becomes the current time on the writer's clock, which may differ
-        # from the database's: the time of the call plus the row's age.
+        # If a row has no commit time, use the current time on its writer's clock, which may differ
+        # from the database's clock.  That time is ``called`` plus the row's age.
         return self._write(_claiming("called + {now} - created"), condition)
 
     def delete(self, rows: Collection[Row]) -> list[str]:

@@ -18,12 +18,12 @@ def begin_preparation(run: Holder) -> None:
 
 
 def end_preparation(run: Holder) -> None:
-    """Call this right before the user's function.  Raises LockLost if the run is no longer held."""
+    """Mark the start of the user's function.  Raises LockLost if this worker has lost the run."""
     _enter(run, "running")
 
 
 def begin_commit(run: Holder) -> None:
-    """Call this right after the user's function, so that a slow commit is not blamed on the job."""
+    """Mark the end of the user's function, so that a slow commit is not blamed on the job."""
     _enter(run, "committing")
 
 

@@ -29,7 +29,8 @@ def atomic_with_row(
     """
     with ExitStack() as block:
         if connection.vendor == "sqlite":
-            # Begin inside the timeout, because BEGIN IMMEDIATE also waits for the write lock.
+            # Start the transaction under the timeout, because BEGIN IMMEDIATE waits for the write
+            # lock.
             with busy_timeout(backend, connection, seconds):
                 block.enter_context(connection.atomic())
                 result = lock_row()
@@ -79,8 +80,8 @@ def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> It
         code = "".join(driver_codes(error)[:1])
         if not code.startswith(("SQLITE_BUSY", "SQLITE_LOCKED")):
             raise
-        # If the transaction has already read, SQLite fails immediately instead of waiting, because
-        # the current writer would in turn wait for this reader.  Retrying cannot help in that case.
+        # A transaction that has already read gets SQLITE_BUSY immediately, because waiting would
+        # deadlock with the current writer.  Retrying cannot help, so detect that case by its speed.
         if was_in_transaction and "BUSY" in code and runtime.seconds() - began < seconds / 2:
             raise LockTimeout(
                 "SQLite cannot wait for a writer in a transaction that has already read; "

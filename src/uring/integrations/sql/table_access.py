@@ -20,7 +20,7 @@ IDENTITY = {
 }
 """For each vendor, an SQL expression that identifies the database.  See :func:`as_identity`."""
 _shared_tables: dict[Backend, str] = {}
-"""The schema-qualified name of the shared outbox table, for each database that has several."""
+"""For each database with several outbox tables, the qualified name of the one that relays read."""
 
 
 class Access(Enum):
@@ -48,12 +48,12 @@ def has_table(connection: Connection, table: str) -> bool:
 
 
 def use_shared_table(backend: Backend, connection: Connection) -> None:
-    """Make ``connection`` use the shared table, if :func:`outbox_access` has resolved it."""
+    """Make ``connection`` use the relays' outbox table, if its qualified name is already known."""
     connection.outbox_table = _shared_tables.get(backend, connection.outbox_table)
 
 
 def outbox_access(backend: Backend, connection: Connection | None = None) -> Access:
-    """Return the level of access to the shared outbox table, and make ``connection`` use it."""
+    """Point ``connection`` at the outbox table that relays read, and return its access level."""
     found = _find_outbox(backend, connection)
     if found.has_namesakes and backend not in _shared_tables:
         # Resolve the table name as a background relay would: on another connection, and without the

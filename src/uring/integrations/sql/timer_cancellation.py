@@ -69,7 +69,7 @@ class RunningTimer:
         self._record = current_record(self._backend, run, [self._row()])
 
     def before_own_changes(self, rows: Collection[Row]) -> None:
-        """Record the job's changes to its own timer, so that they do not raise Superseded."""
+        """Note the job's changes to its own timer, so that they do not count as superseding it."""
         if own := {row.change_id for row in rows if row.digest == self.digest}:
             self._is_superseded = self._is_superseded or self._supersedes(self._row())
             self._own_changes |= own

@@ -33,7 +33,7 @@ from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import STORED, Jobs
 from uring.integrations.sqlalchemy.worker import Worker
 
-# This import requires greenlet, which programs without asyncio may not have installed.
+# Importing AsyncSession at runtime needs greenlet, which programs without asyncio may not have.
 if TYPE_CHECKING:
     from sqlalchemy.ext.asyncio import AsyncSession
 

@@ -31,7 +31,7 @@ T = TypeVar("T")
 class SessionConnection(Connection):
     """Runs uring's SQL statements in a SQLAlchemy session.
 
-    An atomic block is a savepoint, except in a job's session, where it is the whole transaction.
+    ``atomic()`` normally uses a savepoint.  In a job's session, it spans the whole transaction.
     """
 
     IntegrityError = IntegrityError

@@ -16,7 +16,7 @@ def bind_arguments(session: Session) -> dict[str, Any]:
     try:
         session.get_bind()
     except UnboundExecutionError:
-        # The attribute is private before SQLAlchemy 2.1.
+        # Session.binds is private before SQLAlchemy 2.1.
         binds = getattr(session, "binds", None) or getattr(session, "_Session__binds", None)
         if not binds:
             raise

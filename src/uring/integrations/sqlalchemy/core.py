@@ -33,7 +33,8 @@ from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
 class Core:
     """The implementation that Database and AsyncDatabase share.
 
-    ``client`` is the program's own client, so its calls may return either results or coroutines.
+    ``client`` is the application's blocking or asyncio client, so its methods may return
+    coroutines.
     """
 
     def __init__(
@@ -149,7 +150,7 @@ class Core:
         hook.sets.update(sets_by_digest(rows))
 
     def _outbox_connection(self, session: Any) -> SessionConnection:
-        """Wrap ``session`` in a connection that writes to the outbox table that relays read.
+        """Wrap ``session`` in a Connection that uses the outbox table that relays read.
 
         Raises InvalidRequestError if ``session`` uses a different database than the session
         factory.

@@ -53,7 +53,7 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
     registry = getattr(sessions, "registry", None)
     try:
         previous = registry() if registry is not None and registry.has() else None
-    # The scope function works only inside a request, so a job cannot use the scoped session.
+    # Raised by a scope function that needs a request.  Jobs cannot use such a scoped session.
     except (LookupError, RuntimeError):
         registry = None
     if registry is None:
@@ -69,8 +69,9 @@ def as_scoped_session(sessions: Any, given: Any, session: Session) -> Iterator[N
     # Code that is shared with request handlers may call commit().  Turn that into a flush, because
     # the transaction must commit only when the job returns.
     vars(session)["commit"] = session.flush
-    # Likewise, close() would roll back the job's transaction.  ``remove()`` calls it too, and then
-    # gives the scope a new session, which _refuse_lost_work() checks below.
+    # Turn close() into a flush too, because it would roll back the job's transaction.  The scoped
+    # session's remove() also calls close(), and then discards the session.  _refuse_lost_work()
+    # below raises if the job then uses a new session.
     vars(session)["close"] = session.flush
     try:
         with _also_in_nested_contexts(registry, given):
@@ -101,7 +102,8 @@ def removing_scoped_session(sessions: Any, wait: Callable[[Any], object]) -> Ite
 def _has_session(sessions: Any) -> bool:
     try:
         return hasattr(sessions, "registry") and bool(sessions.registry.has())
-    except (LookupError, RuntimeError):  # The scope function works only inside a request.
+    # Raised outside a request by a scope function that needs one.
+    except (LookupError, RuntimeError):
         return False
 
 

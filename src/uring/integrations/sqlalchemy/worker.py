@@ -27,8 +27,8 @@ class Worker:
 
     def run(self, health_host: str, health_port: int | None) -> None:
         health = self._backend.for_threads(self._jobs.core.health)
-        # Worker_health() reports unhealthy until the first response from the cluster.  Skip it for
-        # a worker that only relays the outbox, because that sends no requests while it is idle.
+        # worker_health() reports unhealthy until the cluster has responded once.  A worker without
+        # jobs only relays the outbox, and may never send a request, so it skips that check.
         if self._jobs.declared or self._items.handlers:
             health = partial(worker_health, self._backend.context, health)
         with (

@@ -27,9 +27,9 @@ CHECK_SECONDS = 0.5
 """How often the main thread checks whether the active beat is hanging."""
 RETRY_SECONDS = 1.0
 RECOVERY_SECONDS = 3.0
-"""How long a beat must go without a failure before its health problem is cleared.
+"""How long a beat must run without a failure before it is reported as healthy again.
 
-The delay is needed because some failures occur only after the beat has been elected again.
+Winning an election does not prove that it has recovered, because some failures occur only later.
 """
 
 log = logging.getLogger("celery.beat")
@@ -63,7 +63,7 @@ class Term:
         Thread(target=self._announce, daemon=True).start()
 
     def _announce(self) -> None:
-        # If this fails, the next regular heartbeat shows that this beat is active.
+        # Ignore errors, because the next regular heartbeat also announces that this beat is active.
         with suppress(UringError, CancelledError):
             self._heartbeat.trigger()
 
@@ -92,9 +92,9 @@ class Term:
 class Candidate:
     """Campaigns in the background to become the active beat, and calls ``work`` when elected.
 
-    A campaign starts only after ``prepare`` succeeds.  If ``work`` raises, the beat resigns,
-    because another beat may be able to reach the database or the broker.  Both functions run
-    outside the main thread, so that Celery's signal handler does not interrupt them.
+    A campaign starts only after ``prepare`` succeeds.  If ``work`` raises, for example because the
+    database or broker is unreachable, this beat resigns so that another can try.  Both functions
+    run outside the main thread, so that Celery's signal handler does not interrupt them.
     """
 
     def __init__(
@@ -121,17 +121,17 @@ class Candidate:
         self._thread.start()
 
     def supervise(self) -> float:
-        """Resign if the active beat hangs, and return the seconds until the next check.
+        """Resign if this beat is active but hanging, and return the seconds until the next check.
 
-        Raises any permanent error from the campaign.  If the ``work`` function hangs, this call
-        blocks too, which makes liveness probes fail.
+        Raises any permanent error from the campaign.  While the ``work`` function hangs, this
+        method deliberately blocks, so that liveness probes fail.
         """
         if self._fatal is not None:
             raise self._fatal
         if (term := self._term) is not None and term.hangs:
             log.error("beat: Resigning, because this beat has made no progress within uring_ttl")
-            # Resign in another thread.  Celery's signal handler runs in this thread and uses the
-            # client, so it must not be able to interrupt a client call here.
+            # Resign in another thread.  In this thread, Celery's signal handler could interrupt the
+            # client call, and the handler itself uses the client.
             Thread(target=term.end, daemon=True).start()
             while self._term is term:
                 self._stall.report("has resigned, because the database, the broker or a task hangs")
@@ -198,8 +198,8 @@ class Candidate:
 def _check_clock(clock: JobClock) -> None:
     """Raise if this machine's clock is ahead of the cluster's.
 
-    Such a beat would store a ``last_run_at`` in the future, which would also keep the other beats
-    from sending the task.
+    A beat with a fast clock would store a ``last_run_at`` in the future, which would delay the
+    task's next run even if another beat took over.
     """
     if process_loop().call(clock.is_wrong):
         raise RuntimeError("this machine's clock is ahead of the cluster's")

@@ -21,14 +21,14 @@ from uring.integrations.celery.entry_problems import EntryProblems
 
 REMEMBERED_MAX = 1000
 RETRY_SHARE = 0.1
-"""The maximum fraction of beat's time that is spent on failing retries of row updates."""
+"""The maximum fraction of its time that beat spends retrying row updates that keep failing."""
 
 
 class Recorder:
     """Records each sent task in its PeriodicTask row, and retries the writes that fail.
 
-    Until a write succeeds, the run is remembered in memory and in the cluster.  A locked row
-    therefore neither stops its task from being sent, nor causes a duplicate.
+    Until a write succeeds, the run is kept in memory and in the cluster.  So even while a row is
+    locked, its task is sent on schedule and without duplicates.
     """
 
     def __init__(self, app: Celery[Any], model: Any, configuration: Configuration) -> None:
@@ -40,8 +40,8 @@ class Recorder:
         self._sent: dict[str, datetime] = {}
         """When each recent task was sent, by task ID.
 
-        If other code saves a stale copy of a row, the row forgets its last run.  This mapping keeps
-        that task from being sent again.
+        If other code saves a stale copy of a PeriodicTask row, the last run is erased and the task
+        looks due again.  This mapping prevents sending the task twice.
         """
         self._unrecorded: dict[str, LastRun] = {}
         """The runs that have not been written to their rows yet, by the row's primary key.
@@ -54,7 +54,7 @@ class Recorder:
         )
 
     def take_over(self) -> None:
-        """Load the runs that the previous active beat could not write to the database."""
+        """Load the runs that the previous beat saved in the cluster instead of the database."""
         self._sent |= decode(dict[str, datetime], self._client.get(self._sent_key) or "") or {}
         self._unrecorded = {
             pk: run
@@ -78,15 +78,16 @@ class Recorder:
         following = entry.after(run)
         if not self._write(pk, partial(following.save_run, run)):
             self._unrecorded[pk] = run
-            # If the cluster is unavailable too, the next active beat may send a duplicate task.
+            # Save the run in the cluster instead.  If that fails too, the next active beat may send
+            # a duplicate task.
             with suppress(UringError):
                 self._client.put(self._run_keys + pk, run.encode())
-                # Beats from release 0.5 read only this key.
+                # Also write the sent key, because beats from release 0.5 do not read the run keys.
                 self._client.put(self._sent_key, msgspec.json.encode({task_id: run.at}).decode())
         return following
 
     def catch_up(self, entry: RowEntry) -> RowEntry:
-        """Apply the entry's unrecorded run, if any, and retry writing it.  Return the entry."""
+        """Return the entry with its unsaved last run applied, and retry saving that run."""
         pk = str(entry.model.pk)
         run = self._unrecorded.get(pk)
         if run is None or not entry.model.enabled:
@@ -123,7 +124,7 @@ class Recorder:
             return False
         self.problems.resolve(pk)
         if pk in self._unrecorded:
-            # If this fails, the run stays unrecorded and is written again, which is harmless.
+            # If the delete fails, the run is saved to the database again later, which is harmless.
             with suppress(UringError):
                 self._client.delete(self._run_keys + pk)
                 del self._unrecorded[pk]

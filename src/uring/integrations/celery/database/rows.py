@@ -38,13 +38,13 @@ class RowEntry(ModelEntry):
     """A beat entry that detects changes to its row, and never saves the row implicitly."""
 
     def __init__(self, model: Any, app: Celery[Any] | None = None) -> None:
-        # Copy the fields first, because the base class overwrites a last_run_at of None.
+        # Copy the fields before calling the base class, which fills in last_run_at if it is None.
         self._stored = {name: getattr(model, name) for name in _STATE_FIELDS}
         self._has_run = model.last_run_at is not None
         self.unsaved_fields: set[str] = set()
         """The fields that django-celery-beat tried to save when it disabled the entry, if any."""
-        # Intercept the save() with which the base class disables a row.  That call would wait for
-        # locks, overwrite concurrent changes, and recreate a deleted row.
+        # The base class disables a row by calling model.save().  Intercept that call, because it
+        # could block on a row lock, overwrite concurrent changes, or recreate a deleted row.
         model.save = self._defer_save
         super().__init__(model, app)
 
@@ -77,9 +77,9 @@ class RowEntry(ModelEntry):
     def save_disabled(self) -> None:
         with _transaction(self.app, self._row()):
             self.check_current()
-            # Do not update django-celery-beat's change timestamp.  That would only make this beat
-            # reload all rows, and would block on any open transaction that has saved a periodic
-            # task.
+            # no_changes stops django-celery-beat from updating its global "last changed" row.  That
+            # update would make this beat reload all rows for nothing, and would block on any open
+            # transaction that has saved a periodic task.
             self.model.no_changes = True
             type(self.model).save(self.model, update_fields=self.unsaved_fields)
         self.unsaved_fields = set()
@@ -93,13 +93,13 @@ class RowEntry(ModelEntry):
 
 def save_run(app: Celery[Any], model: Any, pk: object, run: LastRun) -> dict[str, Any]:
     """Record ``run`` in a row, unless another beat has done so.  Return the new field values."""
-    # Update date_changed too, as django-celery-beat's own scheduler does.  Disabling a task clears
-    # its last_run_at, and date_changed then determines when the task is next due.
+    # Update date_changed too, as django-celery-beat's own scheduler does.  If the task is disabled
+    # and enabled again, it loses last_run_at, and its next run is computed from date_changed.
     values = {"last_run_at": run.at, "total_run_count": run.count, "date_changed": timezone.now()}
     row = _primary(model).filter(pk=pk)
     with _transaction(app, row):
-        # Skip disabled one-off tasks.  Disabling them resets total_run_count, so their rows would
-        # wrongly appear to be missing this run.
+        # Update the row only if its run count is behind.  Exclude disabled one-off tasks, which
+        # always appear to be behind, because disabling them resets total_run_count.
         behind = row.filter(total_run_count__lt=run.count).exclude(one_off=True, enabled=False)
         behind.update(**values)
     return values

@@ -1,7 +1,8 @@
 """The scheduler behind ``celery beat -S uring.database``.
 
-django-celery-beat still loads the rows and decides when they are due.  Only Celery's ``tick`` is
-replaced, because the original advances an entry before sending its task, and ignores failed sends.
+django-celery-beat still loads the rows and decides when they are due.  uring replaces only Celery's
+``tick``, which can lose a task: it marks an entry as run before sending the task, and ignores
+failed sends.
 """
 
 from __future__ import annotations
@@ -30,12 +31,13 @@ CONNECTION_SECONDS = 5.0
 RELOAD_SECONDS = 0.05
 """How long to wait before rereading a row that has changed, so that a replica can catch up."""
 FRESH_SECONDS = 1.0
-"""If a beat is elected within this long after loading the rows, it does not reload them."""
+"""A newly elected beat reloads the rows only if it loaded them more than this many seconds ago."""
 BACKOFF_MAX_SECONDS = 30.0
 ASK_SECONDS = 300.0
 """The maximum interval between calls of an entry's ``is_due``.
 
-Older versions of Celery miscalculate the delay across a daylight saving time change.
+The delay that ``is_due`` returns is capped, because older versions of Celery miscalculate it across
+a daylight saving time change.
 """
 _OUTAGES = (db.OperationalError, db.InterfaceError)
 
@@ -60,11 +62,12 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         self._backoff: dict[str, float] = {}
         """The current retry delay in seconds for each entry whose task could not be sent."""
         self._refused: dict[str, object] = {}
-        """The row's ``date_changed`` for each task that Celery rejected as invalid, by name.
+        """Maps the name of each task that Celery rejected as invalid to its row's ``date_changed``.
 
-        The error is reported until the row is changed.
+        The task's error stays reported until ``date_changed`` changes, which means that the row was
+        edited.
         """
-        # Lazy=True keeps the base class from setting up the schedule, which _prepare does later.
+        # lazy=True stops the base class from setting up the schedule.  _prepare() does that later.
         super().__init__(app, *args, **{**options, "lazy": True})
         self._installer = Installer(self, self._configuration)
         self._recorder = Recorder(app, self.Model, self._configuration)
@@ -93,7 +96,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
 
     def all_as_schedule(self) -> dict[str, RowEntry]:
         """Return the enabled entries by name, logging and skipping any invalid rows."""
-        # django-celery-beat 2.8.0 lacks this method.
+        # django-celery-beat 2.8.0 has no enabled_models(), so fall back to the model's manager.
         enabled_models = getattr(self, "enabled_models", self.Model.objects.enabled)
         entries = {}
         self._invalid_rows = {}
@@ -133,11 +136,10 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         return entries
 
     def _prepare(self) -> None:
-        """Raise unless this beat can reach the database and the broker.
+        """Check that this beat can reach the database and the broker, and raise if it cannot.
 
-        The first successful call also writes ``beat_schedule`` to the database, as
-        django-celery-beat does at startup.  Repeating that before each election would undo any
-        edits and deletions made since.
+        This runs before each election.  Only the first successful call writes ``beat_schedule`` to
+        the database, because writing it again would undo later edits and deletions of its rows.
         """
         self.app.set_current()  # Celery's current app is thread-local.
         try:
@@ -178,7 +180,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             if time.monotonic() > close_at:
                 self._close_connections()
                 close_at = time.monotonic() + CONNECTION_SECONDS
-            # Allow extra time for loading, so that a large table is not mistaken for a hang.
+            # Tell the hang detector to allow extra time, because a large table is slow to load.
             term.note_progress(expected_seconds=2 * self._load_seconds)
             if (loaded := self._load()) is not entries:
                 entries = loaded
