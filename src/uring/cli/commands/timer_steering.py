@@ -63,7 +63,7 @@ def cancel_many(
 ) -> None:
     """Delete the timers whose names start with PREFIX, and print the count.
 
-    Rows that still wait in an outbox are not seen.
+    Timers that are still in a database's outbox are not deleted.
     """
     require_set(client, set_name)
     timers = client.timers(set_name)._core

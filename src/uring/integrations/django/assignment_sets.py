@@ -143,8 +143,8 @@ class AssignmentSet(Generic[Data]):
     def run_handler(self, name: str, data: Data = _STORED) -> Any:
         """Call the handler for the item ``name``, and return its result.  Intended for tests.
 
-        The item is lost at the first ``wait_lost``, so a loop runs once.  ``data`` defaults to the
-        item's stored data.
+        ``wait_lost`` returns True at its first call, so a polling loop runs once.  ``data``
+        defaults to the item's stored data.
         """
         handler = next((it for it in item_handlers if it.items.name == self.name), None)
         if handler is None:

@@ -53,7 +53,7 @@ def use_items(using: str | None) -> None:
 
 
 def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
-    """Report the committed changes of timers and items that have not reached the cluster yet.
+    """Report the committed timer and item changes that have not reached the cluster yet.
 
     Returns a named tuple with the number of pending changes in the database ``using`` as ``size``,
     and the age of the oldest one in seconds as ``age``.

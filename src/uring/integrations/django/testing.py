@@ -54,7 +54,7 @@ class UringMixin(_Base):
             return super().run(result)
 
     def apply_timer_changes(self) -> None:
-        """Apply the pending changes of timers and items, as if the test's transaction committed.
+        """Apply the pending timer and item changes, as if the test's transaction committed.
 
         The changes would otherwise never take effect, because TestCase never commits.
         """

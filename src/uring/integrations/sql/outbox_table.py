@@ -58,7 +58,7 @@ _MERGED = ("change_id", "record", "replaces", "keep", "called", "committed")
 
 
 class Backlog(NamedTuple):
-    """The committed changes of timers and items that have not reached the cluster yet.
+    """The committed timer and item changes that have not reached the cluster yet.
 
     :ivar size: The number of pending changes.
     :ivar age: The age of the oldest pending change in seconds, or 0 if there are none.

@@ -179,7 +179,7 @@ class AsyncDatabase:
             yield lock
 
     async def backlog(self) -> Backlog:
-        """Report the committed changes of timers and items that have not reached the cluster yet.
+        """Report the committed timer and item changes that have not reached the cluster yet.
 
         Returns a named tuple with the number of pending changes as ``size``, and the age of the
         oldest one in seconds as ``age``.
@@ -239,7 +239,7 @@ class AsyncDatabase:
         return await greenlet_spawn(self._jobs.run_job, function, timer, data, due, concurrency_key)
 
     async def apply_timer_changes(self) -> None:
-        """Send the changes of timers and items in the outbox tables to the cluster now.
+        """Send the timer and item changes in the outbox tables to the cluster now.
 
         Use this in tests whose transaction is never committed.
         """

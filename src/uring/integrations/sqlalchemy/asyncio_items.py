@@ -102,7 +102,7 @@ class AsyncAssignmentSet(Generic[Data]):
     async def run_handler(self, name: str, data: Data = STORED) -> Any:
         """Call the handler for the item ``name``, and return its result.  Intended for tests.
 
-        The item is lost at the first ``wait_lost``, so a loop runs once.  ``data`` defaults to the
-        item's stored data.
+        ``wait_lost`` returns True at its first call, so a polling loop runs once.  ``data``
+        defaults to the item's stored data.
         """
         return await greenlet_spawn(self._items.run_locally, self._assignments, name, data)

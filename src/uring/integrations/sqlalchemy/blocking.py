@@ -175,7 +175,7 @@ class Database:
         return self._core.lock(session, name, wait, ttl, witness)
 
     def backlog(self) -> Backlog:
-        """Report the committed changes of timers and items that have not reached the cluster yet.
+        """Report the committed timer and item changes that have not reached the cluster yet.
 
         Returns a named tuple with the number of pending changes as ``size``, and the age of the
         oldest one in seconds as ``age``.
@@ -235,7 +235,7 @@ class Database:
         return self._jobs.run_job(function, timer, data, due, concurrency_key)
 
     def apply_timer_changes(self) -> None:
-        """Send the changes of timers and items in the outbox tables to the cluster now.
+        """Send the timer and item changes in the outbox tables to the cluster now.
 
         Use this in tests whose transaction is never committed.
         """

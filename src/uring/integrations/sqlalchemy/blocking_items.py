@@ -96,7 +96,7 @@ class AssignmentSet(Generic[Data]):
     def run_handler(self, name: str, data: Data = STORED) -> Any:
         """Call the handler for the item ``name``, and return its result.  Intended for tests.
 
-        The item is lost at the first ``wait_lost``, so a loop runs once.  ``data`` defaults to the
-        item's stored data.
+        ``wait_lost`` returns True at its first call, so a polling loop runs once.  ``data``
+        defaults to the item's stored data.
         """
         return self._items.run_locally(self._assignments, name, data)
