@@ -8,6 +8,7 @@ import venv
 from pathlib import Path
 
 from contrib import ROOT, Cluster, UringServer
+from uring.cli.local_cluster import node as launcher
 
 RELEASES = {"7958a1a": 1, "e46cad5": 3, "ad95e4d0": 4, "79edd2db": 4, "d5c3699d": 4, "436262e6": 4}
 """The commit of each release that can be upgraded node by node, and its cluster version."""
@@ -34,6 +35,8 @@ class Node(UringServer):
     python = CURRENT
 
     def command(self):
+        # By path, because a release may keep this module under another name.
+        self.launcher = ("-P", launcher.__file__)
         words = super().command()
         # -I ignores PYTHONPATH, which leads to this checkout.
         return words if self.python == CURRENT else [str(self.python), "-I", *words[1:]]
