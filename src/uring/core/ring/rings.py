@@ -188,9 +188,14 @@ class Rings:
 
         await self.change(lambda ring: handoffs.finish(ring, vnode, lease, joined))
         ring = await self.read()
+        await self.merge_moves(ring)
+        return ring
+
+    async def merge_moves(self, ring: Ring) -> None:
+        """Merge the ``moved`` keys into the owner chunks if ``ring`` has too many of them.
+
+        Errors are ignored, because the next handoff retries the merge.
+        """
         if len(ring.moved) > handoffs.MOVED_MAX:
-            # Too many per-vnode ``moved`` keys have accumulated, so merge them into the ``owner``
-            # chunks.  Errors can be ignored, because the next handoff tries again.
             with suppress(UringError):
                 await self.change(lambda ring: plans.store_owners(ring, ring.owners))
-        return ring

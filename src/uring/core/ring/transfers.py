@@ -10,8 +10,6 @@ second release fail to load a ring that has unknown keys.
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import msgspec
 from attrs import define, field
 from msgspec import Struct
@@ -23,7 +21,7 @@ from uring.core.keyspace.records import SYSTEM
 from uring.core.ring import handoffs, plans
 from uring.core.ring.model import Ring
 from uring.core.ring.rings import DEFAULT, Rings
-from uring.errors import Conflict, Overloaded, UringError
+from uring.errors import Conflict, Overloaded
 
 PREFIX = SYSTEM + f"transfer/{DEFAULT}/".encode()
 LIMITS = PREFIX + b"limits"
@@ -118,11 +116,7 @@ async def finish(rings: Rings, vnode: int, lease: int, began: int) -> None:
         return Txn((*txn.compares, _began(vnode, began)), (*txn.then, DeleteRange(_key(vnode))))
 
     await rings.change(work)
-    if len((await rings.read()).moved) > handoffs.MOVED_MAX:
-        # Too many per-vnode ``moved`` keys have accumulated, so merge them into the ``owner``
-        # chunks.  Errors can be ignored, because the next handoff tries again.
-        with suppress(UringError):
-            await rings.change(lambda ring: plans.store_owners(ring, ring.owners))
+    await rings.merge_moves(await rings.read())
 
 
 async def cancel(rings: Rings, vnode: int, lease: int, began: int) -> None:
