@@ -26,7 +26,7 @@ from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timers import Keys, WorkerInfo
-from uring.request_handlers.named_sets import prefix_range
+from uring.request_handlers.named_sets import key_range, prefix_range
 from uring.utils.batching import batched
 
 FEW_KEYS = 100
@@ -177,7 +177,7 @@ class KeyedCounter:
         """
         scan = _Scan()
         for _ in range(PAGES_MAX):
-            (page,) = await self._read(_between(start, end, limit=PAGE_ENTRIES, keys_only=True))
+            (page,) = await self._read(key_range(start, end, limit=PAGE_ENTRIES, keys_only=True))
             is_large = len(page.items) > FEW_KEYS
             positions = await compute(self._engine, partial(self._parse, page), is_large)
             scan.positions += positions
@@ -198,16 +198,12 @@ class KeyedCounter:
     async def _count(self, ranges: Iterable[tuple[str, str]]) -> list[int]:
         counts: list[int] = []
         for batch in batched(list(ranges), RANGES_PER_READ):
-            results = await self._read(*(_between(*each, count_only=True) for each in batch))
+            results = await self._read(*(key_range(*each, count_only=True) for each in batch))
             counts += (each.count for each in results)
         return counts
 
     async def _read(self, *ranges: Range) -> Sequence[RangeResult]:
         return await read(self._engine, *ranges, stale=self._is_stale)
-
-
-def _between(start: str, end: str, **options: Any) -> Range:
-    return Range(CLIENT + start.encode(), CLIENT + end.encode(), **options)
 
 
 def _text(item: KeyValue) -> str:

@@ -21,6 +21,10 @@ def prefix_range(prefix: str, **options: Any) -> Range:
     return Range(key, after(key), **options)
 
 
+def key_range(start: str, end: str, **options: Any) -> Range:
+    return Range(CLIENT + start.encode(), CLIENT + end.encode(), **options)
+
+
 async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:
     """Return the names of the sets whose keys have the form ``<prefix><name>/...``."""
     everything = prefix_range(prefix, limit=SETS_MAX, keys_only=True, delimiter=b"/")

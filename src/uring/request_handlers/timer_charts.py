@@ -13,12 +13,10 @@ from twisted.logger import Logger
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.engine.timer_activity import CHARTED_SETS_MAX, STEP_SECONDS, TimerActivity
-from uring.core.keyspace.commands import Range
-from uring.core.keyspace.records import CLIENT
 from uring.core.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, Keys
 from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.named_sets import prefix_range, set_names
+from uring.request_handlers.named_sets import key_range, prefix_range, set_names
 from uring.request_handlers.timer_counts import GetTimers
 
 TICK_SECONDS = 1.0
@@ -123,9 +121,6 @@ class ChartSteps:
             (keys.due, keys.due_before(before)),
             (keys.keyed.by_time, keys.keyed.period_of(before)),
         )
-        ranges = [
-            Range(CLIENT + start.encode(), CLIENT + end.encode(), count_only=True)
-            for start, end in bounds
-        ]
+        ranges = [key_range(start, end, count_only=True) for start, end in bounds]
         counts = await read(self._engine, *ranges, stale=True)
         activity.set_backlog(sum(each.count for each in counts))
