@@ -1,4 +1,4 @@
-"""What this process knows about the etcd cluster: its revision, and uring's access tokens."""
+"""This process's cache of the etcd cluster's revision and of uring's access tokens."""
 
 from __future__ import annotations
 

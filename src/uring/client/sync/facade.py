@@ -26,8 +26,10 @@ _INHERITED: dict[str, Any] = {
     "wait_lost": True,
     **dict.fromkeys(("release", "resign", "stop", "close", "__aexit__")),
 }
-"""What these methods return when a forked child calls them on an inherited object.  They do nothing
-there, because the child must not release what its parent holds."""
+"""The return values of methods that a forked child calls on an inherited object.
+
+These methods do nothing in the child, because it must not release what its parent holds.
+"""
 
 
 class Facade:

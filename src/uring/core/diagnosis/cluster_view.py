@@ -148,7 +148,7 @@ def plain(address: str) -> str:
 
 @frozen
 class PeerReport:
-    """What one node (``by``) reports about another member in its GET /cluster."""
+    """One node's report about another member, from its response to GET /cluster."""
 
     by: ProbeResult
     entry: Mapping[str, Any]
@@ -170,7 +170,7 @@ class MemberView:
     is_voter: bool
     instance: str
     reports: list[PeerReport] = field(factory=list)
-    """What other nodes report about this member, newest first."""
+    """Other nodes' reports about this member, newest first."""
     probe: ProbeResult | None = None
     """The result of probing the member's address."""
     answer: ProbeResult | None = None

@@ -39,7 +39,7 @@ def classes(size: int, count: int) -> Owners:
 def rebalance_few_nodes(change: Rebalance) -> None:
     """Choose the vnodes to move in a ring that has, or had, too few nodes to avoid clashes.
 
-    As far as possible, each node keeps the vnodes of its home class (see the module docstring).
+    Each node keeps the vnodes of its home class where possible (see the module docstring).
     """
     state = change.state
     count = chromatic(state.size, state.replicas)

@@ -96,7 +96,7 @@ class WorkerInfo(Stored, frozen=True):
 
 
 class Pause(Stored, frozen=True):
-    """Who paused a timer set, and when.  The key exists only while the set is paused."""
+    """The time and author of a timer set's pause.  The key exists only while the set is paused."""
 
     since: int
     by: str
