@@ -38,6 +38,11 @@ from uring.server.api.websocket.protocol import SessionFactory
 PUT = m.PutRequest(b"a", b"1")
 
 
+def calls_in_memory():
+    gc.collect()
+    return {id(each): each for each in gc.get_objects() if type(each) is grpc.GrpcCall}
+
+
 class CallTests(EtcdTestCase):
     async def test_unary(self) -> None:
         """One request gets one response, and the status 0."""
@@ -58,12 +63,13 @@ class CallTests(EtcdTestCase):
 
     async def test_memory_of_errors(self) -> None:
         """Calls that are refused do not stay in memory."""
+        # Earlier tests in this process may have left calls behind.
+        earlier = calls_in_memory()
         client = await self.grpc()
         for request in (m.PutRequest(), PUT):
             await client.error("KV/Put", request)
             self.engine.error = OutcomeUnknown()
-        gc.collect()
-        left = [each for each in gc.get_objects() if type(each) is grpc.GrpcCall]
+        left = [call for key, call in calls_in_memory().items() if key not in earlier]
         self.assertEqual(left, [])
 
     async def test_refused_write(self) -> None:
