@@ -11,12 +11,16 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from contrib.certificates import Authority
 from tests.support.http import SiteTestCase
+from tests.support.waiting import TEST_SECONDS
 from uring.client import Client
 from uring.client.errors import TlsFailed, TlsNotSpoken, WrongCertificate
 from uring.client.tls import TlsTrust
 from uring.errors import TlsRequired, UringError
 from uring.raft_node.peers.tls import ClientTls, Files
 from uring.server.shared_port import PeerOrHttpFactory
+
+NEVER = 2 * TEST_SECONDS
+"""A client timeout so long that a test times out if the client keeps retrying."""
 
 
 class SecureClientTests(SiteTestCase):
@@ -40,20 +44,18 @@ class SecureClientTests(SiteTestCase):
 
     def client(self, address: str, ca: Path | None) -> Client:
         port = self.door.getHost().port
-        client = Client(f"{address}:{port}", ca=None if ca is None else str(ca), timeout=5.0)
+        client = Client(f"{address}:{port}", ca=None if ca is None else str(ca), timeout=NEVER)
         self.opened.append(client)
         return client
 
     async def refused(self, client: Client, kind: type[UringError], text: str) -> None:
-        """Check that REST and the WebSocket fail at once, and that nothing was done."""
-        began = self.reactor.seconds()
+        """Check that REST and the WebSocket fail without retries, and that nothing was done."""
         for work in (lambda: client.put("k", "v"), client.connect_websocket):
             with self.assertRaises(kind) as raised:
                 await work()
             self.assertIs(type(raised.exception), kind)
             self.assertIn(text, str(raised.exception))
             self.assertTrue(raised.exception.definite)
-        self.assertLess(self.reactor.seconds() - began, client.timeout)
         self.assertEqual(self.engine.applied, 0)
 
     async def test_rest_and_websocket(self) -> None:
@@ -92,7 +94,7 @@ class SecureClientTests(SiteTestCase):
         plain: Any = await endpoint.listen(PeerOrHttpFactory(None, self.site, self.clock))
         self.addCleanup(plain.stopListening)
         address = f"localhost:{plain.getHost().port}"
-        client = Client(f"https://{address}")
+        client = Client(f"https://{address}", timeout=NEVER)
         self.opened.append(client)
         await self.refused(client, TlsNotSpoken, f"{address} does not speak TLS")
 

@@ -14,8 +14,28 @@ from contrib.cluster import free_ports
 from tests.end_to_end.base import ProcessTestCase
 from tests.selection import slow
 from tests.support.disk import JOURNAL_BYTES
+from tests.support.nodes import form
 from uring.errors import OutcomeUnknown, Unavailable
 from uring.raft_node.store.directory import open_directory
+
+HANGING_SYNC = """\
+import os
+import threading
+from pathlib import Path
+
+_sync = os.fdatasync
+
+
+def _hanging(descriptor):
+    if Path(__file__).with_name("hang").exists():
+        Path(__file__).with_name("hangs").touch()
+        threading.Event().wait()
+    _sync(descriptor)
+
+
+os.fdatasync = _hanging
+"""
+"""A sitecustomize module: once the file ``hang`` exists, a sync creates ``hangs`` and blocks."""
 
 RUNNERS = {
     "twist": ["-m", "twisted", "uring"],
@@ -109,13 +129,24 @@ class RefusalTests(ProcessTestCase):
 class StopTests(ProcessTestCase):
     """SIGTERM."""
 
-    async def test_exit_code_and_time(self) -> None:
-        """Every node of a cluster exits with 0 within three seconds, the leader too."""
+    async def test_leader_and_followers_exit_with_0(self) -> None:
+        """A node that needs more than three seconds to stop would exit with 1."""
         cluster = await self.formed(3)
         for server in cluster.servers:
-            begin = self.reactor.seconds()
             self.assertEqual(await server.stop(), 0)
-            self.assertLess(self.reactor.seconds() - begin, 3.5)
+
+    async def test_node_whose_disk_hangs_exits_with_1(self) -> None:
+        (self.directory / "sitecustomize.py").write_text(HANGING_SYNC)
+        cluster = self.cluster(1)
+        (server,) = cluster.servers
+        server.environment = {"PYTHONPATH": str(self.directory)}
+        await form(cluster)
+        (self.directory / "hang").touch()
+        waiting = Deferred.fromCoroutine(cluster.clients[0].put("beep", "boop"))
+        await self.until((self.directory / "hangs").exists)
+        self.assertEqual(await server.stop(), 1)
+        with self.assertRaises((OutcomeUnknown, Unavailable)):
+            await waiting
 
     async def test_leader_hands_over(self) -> None:
         """When the leader is told to stop another one leads, and nothing is lost."""

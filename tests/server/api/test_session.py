@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+import tracemalloc
 from collections.abc import Sequence
 from typing import Any
 
@@ -170,9 +170,11 @@ class FlowTests(SessionTestCase):
 class DecodeTests(SynchronousTestCase):
     """JSON that costs more than it can be worth."""
 
-    def test_many_values(self) -> None:
-        """Two megabytes of small values are refused long before anyone else would notice."""
+    def test_many_small_values_are_refused_without_being_built(self) -> None:
+        """Building them would take several times the text's memory, and block other clients."""
         sent: list[bytes] = []
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
         for text in (
             b"[" + b"1," * 1_000_000 + b"1]",
             b'{"a":[' + b'"",' * 600_000 + b'""]}',
@@ -184,13 +186,12 @@ class DecodeTests(SynchronousTestCase):
             b'{"add":[' + b'"",' * 600_000 + b'""]}',
         ):
             session = Session(FakeEngine(), Limits(), "1", sent.append, lambda is_busy: None)
+            tracemalloc.clear_traces()
             for shape in (*kv.COMMANDS, *ring.COMMANDS):
-                start = time.process_time()
                 self.assertRaises(BadRequest, decode.decode, text, shape)
-                self.assertLess(time.process_time() - start, 0.5, (text[:10], shape))
-            start = time.process_time()
             session.received(text)
-            self.assertLess(time.process_time() - start, 0.5, text[:10])
+            _, peak = tracemalloc.get_traced_memory()
+            self.assertLess(peak, len(text), text[:10])
         self.assertEqual(len(sent), 8)
 
     def test_long_texts_and_much_space(self) -> None:
