@@ -20,6 +20,7 @@ from twisted.trial.unittest import TestCase
 from contrib import SOURCE, Cluster, RaftClient, UringServer
 from contrib.cluster import free_ports as free_ports
 from tests.end_to_end import shared_clusters
+from tests.support.disk import directory_in_memory
 from tests.support.nodes import form
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, until
 
@@ -34,13 +35,18 @@ class ProcessTestCase(TestCase):
 
     timeout = TEST_SECONDS
     until = staticmethod(until)
+    checks_findings = False
+    """Set this if a finding about the machine's slow disk would fail the tests."""
 
     def setUp(self) -> None:
         from twisted.internet import reactor
 
         self.reactor: Any = reactor
-        self.directory = Path(self.mktemp()).absolute()
-        self.directory.mkdir(parents=True)
+        if self.checks_findings:
+            self.directory = Path(self.enterContext(directory_in_memory()))
+        else:
+            self.directory = Path(self.mktemp()).absolute()
+            self.directory.mkdir(parents=True)
         self.servers: list[UringServer] = []
         self.clients: list[RaftClient] = []
 
@@ -73,6 +79,7 @@ class ProcessTestCase(TestCase):
         The test may change only keys, leases and the leader, and must not expect certain
         revisions.  Other tests use :meth:`formed`.
         """
+        assert not self.checks_findings, "a directory in memory does not outlive its test"
         cluster = shared_clusters.take(count)
         if cluster is None:
             cluster = self._describe(count)

@@ -24,6 +24,8 @@ addEventListener("unhandledrejection", (event) => errors.push(event.reason?.stac
 class BrowserTestCase(ProcessTestCase):
     """Looks at nodes with a browser that ends with the test."""
 
+    checks_findings = True
+
     def setUp(self) -> None:
         find_browser()
         super().setUp()

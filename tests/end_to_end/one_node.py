@@ -8,13 +8,13 @@ import re
 import shutil
 import signal
 import sys
-import tempfile
 from pathlib import Path
 
 from contrib import SOURCE, sandbox
 from contrib.sandbox import run
 from tests.manual.pages import ROOT, blocks
 from tests.manual.terminal import Terminal
+from tests.support.disk import directory_in_memory
 from tests.support.namespaces import add_bridge, add_namespace
 from tests.support.waiting import WAIT_SECONDS, wait_until
 
@@ -140,7 +140,7 @@ def follow(machines):
 def main():
     if not sandbox.is_inside():
         return sandbox.run_inside(__spec__.name, ())
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+    with directory_in_memory() as folder:
         machines = Machines(Path(folder))
         try:
             follow(machines)

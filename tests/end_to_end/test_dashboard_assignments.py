@@ -17,7 +17,7 @@ class AssignmentsTests(BrowserTestCase):
         await page.evaluate(f"{field}.dispatchEvent(new Event('input'))")
 
     async def test_search_shows_the_owner_of_an_item(self):
-        address, name = (await self.shared(1)).servers[0].address, f"a/b&{EVIL}"
+        address, name = (await self.formed(1)).servers[0].address, f"a/b&{EVIL}"
         bots = self.client(address).assignments("bots", 2, name="web-1", grace=0)
         await bots.add(name)
         page = await self.opened(address)
@@ -50,7 +50,7 @@ class AssignmentsTests(BrowserTestCase):
         self.assertCountEqual(await page.evaluate(rows), [names[25], *names[250:]])
 
     async def test_a_worker_without_a_name_appears_by_host_and_process(self):
-        address = (await self.shared(1)).servers[0].address
+        address = (await self.formed(1)).servers[0].address
         bots = self.client(address).assignments("unnamed", 2)
         await bots.add("account/1")
         running = Deferred.fromCoroutine(bots.run(lambda bot: bot.wait_lost()))

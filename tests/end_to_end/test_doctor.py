@@ -39,6 +39,8 @@ os.fdatasync = _slow
 
 
 class DoctorTests(CommandTestCase):
+    checks_findings = True
+
     async def three(self, *options: str) -> Cluster:
         cluster = await self.formed(3, *options)
         self.endpoints = ",".join(server.address for server in cluster.servers)

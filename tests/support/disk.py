@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from attrs import define, field
@@ -14,6 +16,19 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.python.failure import Failure
 
 JOURNAL_BYTES = 1 << 20
+MEMORY = Path("/dev/shm")
+MEMORY_BYTES_MIN = 2 << 30
+"""Containers often have a smaller /dev/shm, which the doctor would report as nearly full."""
+
+
+def directory_in_memory() -> TemporaryDirectory[str]:
+    """Return a temporary directory for nodes in which the doctor must find no slow disk.
+
+    While other tests write, the doctor rightly reports the machine's own disk as slow.  That disk
+    is only used if the machine has no suitable memory file system.
+    """
+    fits = os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN
+    return TemporaryDirectory(dir=MEMORY if fits else None, ignore_cleanup_errors=True)
 
 
 def copy_live(source: Path, target: Path) -> Path:
