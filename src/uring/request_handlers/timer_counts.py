@@ -24,7 +24,16 @@ from uring.core.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHE
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.core.recipes.timer_history import History
 from uring.core.recipes.timer_status import is_late
-from uring.core.recipes.timers import PREFIX, ClaimInfo, Failure, Keys, Pause, Record, WorkerInfo
+from uring.core.recipes.timers import (
+    PREFIX,
+    ClaimInfo,
+    Failure,
+    Keys,
+    Pause,
+    Record,
+    WorkerInfo,
+    ignoring_pause,
+)
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
@@ -37,7 +46,6 @@ EXAMINED_MAX = 10_000
 Any further timers are only counted.
 """
 EXAMPLES_MAX = 5
-UNNAMED_WORKER = "an unknown process"
 
 
 class GetAllTimers(ReadingTask, frozen=True):
@@ -144,13 +152,6 @@ def _clocks_ahead(workers: RangeResult) -> dict[str, int]:
     return {each.process: each.clock_ahead for each in decoded if each and each.clock_ahead}
 
 
-def ignoring_pause(workers: RangeResult) -> list[str]:
-    """Return the names of the worker processes whose uring release does not support pausing."""
-    decoded = (WorkerInfo.decode(item.value) for item in workers.items if item.lease)
-    ignoring = (each for each in decoded if not (each and each.obeys_pause))
-    return sorted({each.process if each else UNNAMED_WORKER for each in ignoring})
-
-
 async def _pause(
     engine: Engine, keys: Keys, workers: RangeResult, is_stale: bool
 ) -> dict[str, Any]:
@@ -159,7 +160,7 @@ async def _pause(
     return {
         "since": pause and pause.since / 1000,
         "by": pause and pause.by,
-        "ignored_by": ignoring_pause(workers),
+        "ignored_by": ignoring_pause(workers.items),
     }
 
 

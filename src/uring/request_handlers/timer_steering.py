@@ -15,12 +15,11 @@ from uring.core.engine.requests import compute, read, write
 from uring.core.keyspace.commands import Compare, DeleteRange, Put, RangeResult, Txn
 from uring.core.keyspace.records import CLIENT
 from uring.core.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX
-from uring.core.recipes.timers import Keys, Pause
+from uring.core.recipes.timers import Keys, Pause, ignoring_pause
 from uring.request_handlers.arguments import PAGE_BYTES, Arguments, ChangingTask, Outcome
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS
 from uring.request_handlers.named_sets import prefix_range
 from uring.request_handlers.timer_actions import NAMES_PER_TXN, Cancellation, writable
-from uring.request_handlers.timer_counts import ignoring_pause
 from uring.request_handlers.timer_search import PAGE_TIMERS_MAX, SCANNED_MAX, Cursor, NamePart
 from uring.request_handlers.timer_sets import require_set
 from uring.utils.batching import batched
@@ -39,7 +38,7 @@ class PauseTimers(ChangingTask, frozen=True):
             engine, Txn((Compare(key, "mod", "=", 0),), (Put(key, pause.encode().encode()),))
         )
         (workers,) = await read(engine, prefix_range(keys.worker))
-        return 200, {"ignored_by": ignoring_pause(workers)}, None
+        return 200, {"ignored_by": ignoring_pause(workers.items)}, None
 
 
 class ResumeTimers(ChangingTask, frozen=True):

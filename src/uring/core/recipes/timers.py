@@ -10,7 +10,8 @@ Timers with a concurrency key use the indexes in ``keyed_timers.py`` instead.
 
 from __future__ import annotations
 
-from typing import Any, Literal, Self
+from collections.abc import Iterable
+from typing import Any, Literal, Protocol, Self
 
 import msgspec
 from msgspec.structs import replace
@@ -25,11 +26,17 @@ from uring.core.recipes.retry_and_crash_rules import (
     Rules,
     crash_pause,
 )
-from uring.core.recipes.stored_json import Stored
+from uring.core.recipes.stored_json import HasValue, Stored
 
 PREFIX = "timers/"
 SET_NAME_BYTES_MAX = 200
 NAME_BYTES_MAX = 1024
+UNNAMED_WORKER = "an unknown process"
+
+
+class WorkerKey(HasValue, Protocol):
+    @property
+    def lease(self) -> int: ...
 
 
 class Entry(Stored, frozen=True):
@@ -93,6 +100,13 @@ class WorkerInfo(Stored, frozen=True):
     runs_keyed: bool = False
     """Whether the worker runs timers that have a concurrency key; workers before 0.6 do not."""
     obeys_pause: bool = False
+
+
+def ignoring_pause(workers: Iterable[WorkerKey]) -> list[str]:
+    """Return the names of the worker processes that are not known to obey a pause."""
+    decoded = (WorkerInfo.of(item) for item in workers if item.lease)
+    ignoring = (each for each in decoded if not (each and each.obeys_pause))
+    return sorted({each.process if each else UNNAMED_WORKER for each in ignoring})
 
 
 class Pause(Stored, frozen=True):

@@ -10,7 +10,7 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.results import Item
 from uring.client.transactions import compare, put_op
 from uring.client.watches.followed_keys import FollowedKeys
-from uring.core.recipes.timers import Keys, Pause, WorkerInfo
+from uring.core.recipes.timers import Keys, Pause, ignoring_pause
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -21,8 +21,7 @@ async def store_pause(context: Context, name: str) -> list[str]:
     keys = Keys(name)
     value = Pause(now_ms(context), process_name()).encode()
     await context.calls.txn([compare(keys.paused, "revision", 0)], [put_op(keys.paused, value)])
-    workers = [WorkerInfo.of(each) async for each in context.calls.keys(keys.worker)]
-    return sorted({each.process for each in workers if each and not each.obeys_pause})
+    return ignoring_pause([each async for each in context.calls.keys(keys.worker)])
 
 
 async def pause_set(context: Context, name: str) -> None:
