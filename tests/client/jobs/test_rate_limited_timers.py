@@ -7,6 +7,8 @@ from twisted.internet.defer import Deferred
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.selection import slow
 from uring.client.jobs.timers.grants import LOOKUPS_MAX
+from uring.client.rate_limits.storage import Storage
+from uring.errors import Forbidden
 
 HANG = object()
 
@@ -123,6 +125,24 @@ class RateLimitedTimerTests(KeyedTestCase):
         self.clock.run_for(15)
         self.assertEqual([(it.name, it.run.attempt) for it in self.starts[1:]], [("x/0000", 1)])
         self.assertEqual(worker.client.health().problems, [])
+
+    def test_unusable_limit_is_reported_while_other_limits_work(self):
+        async def refuse_one(storage, name, *arguments):
+            if name == "crm/x":
+                raise Forbidden("the token may not write rate-limits/crm/x")
+            return await update(storage, name, *arguments)
+
+        update = Storage.update
+        self.patch(Storage, "update", refuse_one)
+        self.rates |= {"x": 1, "y": 1}
+        self.fill("x", 1)
+        self.fill("y", 30)
+        worker = self.limited_worker()
+        self.clock.run_for(10)
+        self.assertIn("may not write rate-limits/crm/x", str(worker.client.health().problems))
+        self.rates["x"] = None
+        self.clock.run_for(15)
+        self.assertEqual((len(self.times("x")), worker.client.health().problems), (1, []))
 
     def test_function_that_exits_is_reported_and_called_again(self):
         self.rates["x"] = SystemExit(3)

@@ -87,6 +87,8 @@ class Grants:
         self._ready: deque[tuple[Due, _Grant | None]] = deque()
         self._tasks: dict[Task[None], None] = {}
         self._outage = LapsingProblem(context, f"the rate limit of {title}", OUTAGE_SECONDS)
+        self._failing: str | None = None
+        """The name of the rate limit that has failed last.  Only its success ends the outage."""
         self._has_work = Condition(self._runtime)
 
     # -- for the worker's loop -------------------------------------------------------------------
@@ -178,8 +180,7 @@ class Grants:
             await self._ask_now(due, expired)
         except LookupFailed:
             self._start(self._put_back_later(due, REVIEW_SECONDS))
-        except UringError as error:
-            self._report(error)
+        except UringError:
             self._start(self._put_back_later(due, RETRY_SECONDS))
 
     async def _put_back_later(self, due: Due, seconds: float) -> None:
@@ -231,20 +232,23 @@ class Grants:
             self._source.on_news()
 
     async def _acquire(self, limit: RateLimit, wait: float) -> _Grant:
-        slot = await limit._acquire(1, wait)
-        self._outage.resolve()
+        """Return a grant, or raise RateLimited.  A UringError is reported before it is raised."""
+        try:
+            slot = await limit._acquire(1, wait)
+        except UringError as error:
+            self._failing = limit.name
+            self._outage.report(f"cannot be used: {error}", is_certain=isinstance(error, DiskFull))
+            raise
+        if limit.name == self._failing:
+            self._outage.resolve()
         return _Grant(limit, slot, self._runtime.seconds() + LATE_SECONDS)
-
-    def _report(self, error: UringError) -> None:
-        self._outage.report(f"cannot be used: {error}", is_certain=isinstance(error, DiskFull))
 
     # -- waiting in line -------------------------------------------------------------------------
 
     async def _wait_in_line(self, line: _Line) -> None:
         try:
             self._pass_on(await self._acquire(line.limit, math.inf))
-        except UringError as error:
-            self._report(error)
+        except UringError:
             await self._runtime.sleep(RETRY_SECONDS)
 
     def _leave_line(self, line: _Line, waiter: Task[None]) -> None:
