@@ -6,6 +6,7 @@ from twisted.logger import capturedLogs
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
 from uring.client import put_op
 from uring.client.jobs.timers.pausing import PauseFollower
+from uring.client.key_calls import KeyCalls
 from uring.core.recipes.timers import WorkerInfo
 
 
@@ -63,11 +64,14 @@ class PauseTests(TimersTestCase):
     def test_pause_warns_only_about_older_workers(self):
         self.worker()
         self.clock.run_for(1)
-        older = put_op(KEYS.worker_key(1), WorkerInfo("old:7").encode())
-        self.done(self.admin.client.txn(then=[older]))
+        for value in (WorkerInfo("old:7").encode(), "unreadable"):
+            lease = self.done(self.admin.client.grant(60))
+            self.done(self.admin.client.txn(then=[put_op(KEYS.worker_key(lease), value, lease)]))
+        self.put(KEYS.worker + "note", "a key without a lease is no worker")
         with capturedLogs() as events:
             self.done(self.timers.pause())
-        self.assertEqual([each["workers"] for each in events if "workers" in each], ["old:7"])
+        warned = [each["workers"] for each in events if "workers" in each]
+        self.assertEqual(warned, ["an unknown process, old:7"])
 
 
 class CancelManyTests(TimersTestCase):
@@ -87,6 +91,20 @@ class CancelManyTests(TimersTestCase):
         self.assertEqual(self.done(self.timers.cancel_many(concurrency_key="x")), 2)
         self.clock.run_for(70)
         self.assertEqual(([each.name for each in self.starts], self.stored()), (["a", "c"], []))
+
+    def test_timer_that_gets_another_key_during_the_call_is_kept(self):
+        async def read_and_replace(*arguments):
+            found = await page(*arguments)
+            await self.timers.set("a", after=60, concurrency_key="y")
+            return found
+
+        self.set("a", after=60, concurrency_key="x")
+        self.set("b", after=60, concurrency_key="x")
+        page = KeyCalls.page
+        patch = self.patch(KeyCalls, "page", read_and_replace)
+        count = self.done(self.timers.cancel_many(concurrency_key="x"))
+        patch.restore()
+        self.assertEqual((count, [each.name for each in self.done(self.timers.list())]), (1, ["a"]))
 
 
 class TriggerTests(TimersTestCase):

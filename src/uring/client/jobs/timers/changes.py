@@ -104,6 +104,19 @@ class TimerChange:
 
 
 @frozen
+class KeyCancellation(TimerChange):
+    """A cancellation that applies only if the timer still has this concurrency key."""
+
+    concurrency_key: str = ""
+
+    def overwrites(self, old: Record | None) -> bool:
+        return old is not None and old.concurrency_key == self.concurrency_key
+
+    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
+        return None if self.overwrites(old) else old
+
+
+@frozen
 class TimerRetry(TimerChange):
     now: int = 0
 
@@ -277,7 +290,7 @@ class _Pending:
             ]
             if new != old or (exists and change.overwrites(old)):
                 changes = keys.changes(name, old, new, self.claim is not None)
-        if change.is_cancellation:
+        if change.is_cancellation and new is None:
             changes = {**changes, **self._record_cancellation(old)}
         self.characters = sum(map(len, filter(None, changes.values())))
         self.characters += 6 * len(name.encode())  # allow for the timer's name in several keys

@@ -27,6 +27,7 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (
     Changed,
+    KeyCancellation,
     TimerChange,
     TimerRetry,
     TimerTrigger,
@@ -197,14 +198,16 @@ class Timers(Service, Generic[Data]):
         key = check_concurrency_key(concurrency_key)
         folder = self._keys.timer
         page = await self._context.calls.page(folder + check_text("prefix", prefix), cursor, 1000)
+        cancellation = TimerChange if key is None else partial(KeyCancellation, concurrency_key=key)
         changes = [
-            TimerChange(item.key.removeprefix(folder), None)
+            cancellation(item.key.removeprefix(folder), None)
             for item in page.items
             if key is None or getattr(Record.of(item), "concurrency_key", None) == key
         ]
         if only_counts:
             return len(changes), page.cursor
-        return sum(each.existed for each in await self._apply(changes)), page.cursor
+        done = await self._apply(changes)
+        return sum(each.existed and each.stored is None for each in done), page.cursor
 
     async def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
