@@ -36,9 +36,15 @@ from uring.core.recipes.timers import (
 )
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
+from uring.request_handlers.keyed_timer_counts import (
+    FEW_KEYS,
+    RANGES_PER_READ,
+    KeyedCounter,
+    read_limits,
+)
 from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.request_handlers.timer_sets import similar_set
+from uring.utils.batching import batched
 
 EXAMINED_MAX = 10_000
 """The maximum number of failed timers, and of running timers, to examine in each set.
@@ -93,7 +99,8 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         stale=is_stale,
     )
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
-    running, interrupted = await compute(engine, partial(_claims, keys, runs, workers), is_large)
+    running, orphans = await compute(engine, partial(_claims, keys, runs, workers), is_large)
+    interrupted = await _not_cancelled(engine, keys, orphans, is_stale)
     problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
     states = await compute(engine, partial(_prospects, keys, failed), is_large)
     state_counts = Counter(states.values())
@@ -128,7 +135,7 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
         "held": held_back + len(interrupted) if limits.is_paused else 0,
         "unserved": 0 if limits.runs_keyed else keyed.late,
         "backlogs": keyed.backlogs,
-        "running": runs.count - len(interrupted),
+        "running": runs.count - len(orphans),
         "longest_run": max(0, now - running[0][0].started) // 1000 if running else 0,
         "failed": all_failed.count - harmless,
         "retrying": state_counts["retrying"],
@@ -207,6 +214,18 @@ def _claims(
     return sorted(running, key=lambda each: each[0].started), interrupted
 
 
+async def _not_cancelled(
+    engine: Engine, keys: Keys, orphans: Sequence[tuple[int, str]], is_stale: bool
+) -> list[tuple[int, str]]:
+    """Return those (start time, name) pairs of dead workers' claims whose timers still exist."""
+    found = []
+    for batch in batched(orphans, RANGES_PER_READ):
+        timers = (Range(CLIENT + (keys.timer + name).encode(), keys_only=True) for _, name in batch)
+        results = await read(engine, *timers, stale=is_stale)
+        found += [each for each, timer in zip(batch, results, strict=True) if timer.items]
+    return found
+
+
 def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
     """Classify the recorded failures as "crashing", "hanging" or "failed".
 
@@ -232,7 +251,7 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
 def _prospects(keys: Keys, failed: RangeResult) -> dict[str, str]:
     """Map each failed timer's name to "retrying" or "given_up".
 
-    A recurring timer that has moved on to its next run is in neither state, and is omitted.
+    A timer that has moved on to another run is in neither state, and is omitted.
     """
     states = {}
     for item in failed.items:

@@ -48,6 +48,14 @@ class StoredTimer:
     is_running: bool
     """Whether the timer is claimed by a worker that is still alive."""
 
+    @property
+    def has_attempt(self) -> bool:
+        """Whether an attempt is running, or was interrupted and will be retried.
+
+        A dead worker's claim outlives the timer's cancellation, until another worker deletes it.
+        """
+        return self.claim is not None and (self.is_running or self.timer is not None)
+
     def events(self, now: int) -> tuple[Event, ...]:
         history = History.of(self.history) or History()
         return history.since(now - self.keep) if self.keep else ()
@@ -102,7 +110,7 @@ class GetTimer(ReadingTask, frozen=True):
 def summary(stored: StoredTimer, limits: PublishedLimits, now: int) -> dict[str, Any] | None:
     """Return a timer as JSON, without data or tracebacks, or None if nothing is stored for it."""
     record = Record.of(stored.timer)
-    claim = ClaimInfo.of(stored.claim)
+    claim = ClaimInfo.of(stored.claim) if stored.has_attempt else None
     events = stored.events(now)
     if not (stored.timer or claim or events):
         return None
@@ -149,7 +157,7 @@ def _state(
     limits: PublishedLimits,
     now: int,
 ) -> str:
-    if stored.claim is not None:
+    if stored.has_attempt:
         return "running" if stored.is_running else "interrupted"
     if record is None:
         return "unreadable" if stored.timer else final_state(events)

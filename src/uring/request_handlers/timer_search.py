@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Any, Literal, TypeAlias
 
 from attrs import frozen
 from msgspec import Meta
@@ -60,11 +60,12 @@ _STATES = {
     "waiting": ("waiting", "retrying", "late", "limited"),
     "late": ("late",),
     "limited": ("limited",),
+    "running": ("running", "interrupted"),
     "succeeded": ("succeeded",),
     "cancelled": ("cancelled",),
 }
 """Maps each search filter to the timer states it matches.  Other filters ignore the state."""
-_STATUSES = {"paused": "paused", "retrying": "retrying", "given_up": GIVEN_UP}
+_STATUSES = {"paused": "paused", "given_up": GIVEN_UP}
 """Maps a search filter to the value that it requires in a timer's ``status`` field, if any."""
 
 
@@ -87,12 +88,19 @@ class ListTimers(ReadingTask, frozen=True):
         names, cursor = await find_names(engine, keys, self.search, limits, is_stale)
         stored = await read_timers(engine, keys, names, is_stale)
         views = filter(None, (summary(each, limits, now) for each in stored))
-        states = _STATES.get(self.search.state)
-        timers = [each for each in views if states is None or each["state"] in states]
-        if status := _STATUSES.get(self.search.state):
-            timers = [each for each in timers if each["status"] == status]
+        timers = [each for each in views if _passes(self.search.state, each)]
         warning = {} if names else await set_warning(engine, self.name, is_stale)
         return 200, {"timers": timers, "cursor": cursor, **warning}, None
+
+
+def _passes(state: StateFilter, timer: dict[str, Any]) -> bool:
+    """Return whether ``timer``, a result of :func:`summary`, belongs in a search for ``state``."""
+    # Like the set's count, include retries whose status is late, limited, paused or running.
+    if state == "retrying":
+        return bool(timer["error"] and timer["attempts"]) and timer["status"] != GIVEN_UP
+    if state in _STATUSES:
+        return bool(timer["status"] == _STATUSES[state])
+    return state not in _STATES or timer["state"] in _STATES[state]
 
 
 async def find_names(

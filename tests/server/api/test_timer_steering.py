@@ -60,6 +60,32 @@ class StatusTests(SteeringTestCase):
         self.assertEqual(await self.names(state="retrying"), ["retrying"])
         self.assertEqual(await self.names(state="given_up"), ["given up"])
 
+    async def test_timers_that_are_counted_as_retrying_are_listed_also_while_they_are_behind(self):
+        await self.store(
+            waiting("behind", -60, error="OSError", attempts=1)
+            | waiting("on time", 60, error="OSError", attempts=1)
+        )
+        for action in ("pause", "resume"):
+            await self.post(action)
+            self.assertEqual(await self.counts("retrying"), [2])
+            self.assertEqual(await self.names(state="retrying"), ["behind", "on time"])
+
+    async def test_a_timer_with_the_error_of_the_one_that_it_replaced_is_not_retrying(self):
+        await self.store(waiting("a", 60, error="OSError"))
+        self.assertEqual(await self.statuses(), {"a": "waiting"})
+        self.assertEqual(await self.counts("failed", "retrying"), [1, 0])
+
+    async def test_a_cancelled_timer_whose_worker_has_died_is_not_late(self):
+        dead = ClaimInfo("id", 99, "host 2", at(-60))
+        await self.store(timer_keys("mail", "a", -60, dead) | waiting("b", 60))
+        self.assertEqual(await self.counts("waiting", "running", "late"), [2, 0, 1])
+        self.assertEqual(await self.steer("cancel", "a"), 200)
+        self.assertEqual(await self.counts("waiting", "running", "late"), [1, 0, 0])
+        self.assertEqual(list(check_timers(await self.read("/timers"))), [])
+        found = await self.show("a")
+        self.assertEqual((found["status"], found["claim"]), ("cancelled", None))
+        self.assertEqual(await self.names(state="running"), [])
+
     async def test_a_timer_is_shown_with_the_id_of_its_run(self):
         await self.store(waiting("a", 60))
         found = await self.show("a")

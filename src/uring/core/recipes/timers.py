@@ -56,8 +56,8 @@ class Failure(Stored, frozen=True):
     crashes: int = 0
     failed: bool = False
     moved_on: bool = False
-    """Whether a recurring timer has gone on to its next due time since the failed run.  Releases
-    before 0.6 do not store this field."""
+    """Whether the timer has gone on to its next due time, or was replaced, since the failed run.
+    Releases before 0.6 do not store this field."""
 
 
 class ClaimInfo(Stored, frozen=True):
@@ -373,7 +373,7 @@ class Keys:
         if new is not None and not (new.failed or is_running):
             changes |= self.entries(name, new)
         if new is not None and new.error is not None:
-            moved_on = new.is_recurring and not new.past_attempts
+            moved_on = not new.past_attempts
             failure = Failure(new.error, new.crashes, new.failed, moved_on)
             changes[self.failed + name] = failure.encode()
         return changes
