@@ -11,6 +11,7 @@ from itertools import count
 from attrs import define, field
 
 from uring.client.jobs.timers.due_queue import Due
+from uring.core.recipes.timer_status import is_late
 
 
 @define(eq=False)
@@ -24,6 +25,8 @@ class Backlog:
     """Entries due before this time have been read, even if the scan by time is still behind."""
     slots: set[int] = field(factory=set)
     """The numbers of the concurrency slots that running timers occupy, in all workers."""
+    slots_changed_at: float = 0.0
+    """When a slot was last taken or freed, on the runtime's clock."""
     taken: dict[str, int] = field(factory=dict)
     """Maps each index entry that this worker is claiming to the slot chosen for it."""
     turn: int | None = None
@@ -42,6 +45,9 @@ class Backlog:
     def has(self, due: Due) -> bool:
         known = self.known.get(due.key)
         return known is not None and known.revision == due.revision
+
+    def has_late_timers(self, now: int) -> bool:
+        return any(is_late(each.time, now) for each in self.known.values())
 
     def free_slot(self) -> int:
         chosen = set(self.taken.values())

@@ -240,6 +240,7 @@ class Backlogs:
         with suppress(InvalidValue):  # ignore a malformed key
             concurrency_key, number = self._index.parse_slot(key)
             backlog = self._touch(concurrency_key)
+            backlog.slots_changed_at = self._runtime.seconds()
             if is_taken:
                 backlog.slots.add(number)
                 self._touched[backlog] |= number not in backlog.taken.values()

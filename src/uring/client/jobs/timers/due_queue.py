@@ -20,6 +20,7 @@ from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
 from uring.core.recipes.due_times import is_known_zone
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
+from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import Entry, Keys
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition, Runtime
@@ -223,6 +224,9 @@ class DueQueue:
     def has(self, due: Due) -> bool:
         known = self._known.get(due.key)
         return known is not None and known.revision == due.revision
+
+    def has_late_timers(self, now: int) -> bool:
+        return any(is_late(each.time, now) for each in self._known.values())
 
     # -- following -------------------------------------------------------------------------------
 

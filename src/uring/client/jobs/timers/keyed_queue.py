@@ -167,6 +167,17 @@ class KeyedQueue:
     def _share_of(self, key: str) -> list[_Place]:
         return self._shares[crc32(key.encode(errors="replace")) % len(self._shares)]
 
+    def is_stalled(self, key: str, since: float) -> bool:
+        """Return whether timers of ``key`` are late, and the same runs have held all its slots.
+
+        ``since`` is the start of the period in question, on the runtime's clock.
+        """
+        backlog = self.backlogs.by_key.get(key)
+        if backlog is None or backlog.slots_changed_at > since:
+            return False
+        is_full = sum(number < self._per_key for number in backlog.slots) == self._per_key
+        return is_full and backlog.has_late_timers(self._clock.now_ms())
+
     # -- rounds ----------------------------------------------------------------------------------
 
     def _advance_round(self) -> None:

@@ -93,6 +93,16 @@ class Selection:
     def _is_blocked(self, key: str | None) -> bool:
         return self._grants is not None and self._grants.is_blocked(key)
 
+    # -- timers that wait ------------------------------------------------------------------------
+
+    def has_late_timers(self) -> bool:
+        now = self._clock.now_ms()
+        backlogs = self._keyed.backlogs.by_key.values()
+        return self._plain.has_late_timers(now) or any(it.has_late_timers(now) for it in backlogs)
+
+    def is_key_stalled(self, key: str, since: float) -> bool:
+        return self._keyed.is_stalled(key, since)
+
     # -- timers that were taken ------------------------------------------------------------------
 
     def put_back(self, due: Due) -> None:

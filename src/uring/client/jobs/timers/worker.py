@@ -24,6 +24,7 @@ from uring.client.jobs.timers.claim import Claim
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.full_marker import FullMarker
+from uring.client.jobs.timers.hanging_jobs import HangingJobs
 from uring.client.jobs.timers.history import store_keep
 from uring.client.jobs.timers.history_cleanup import HistoryCleanup
 from uring.client.jobs.timers.limits import Limits
@@ -82,6 +83,7 @@ class TimerWorker(JobSession):
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)
+        self._hanging_jobs = HangingJobs(self._shared, limits.concurrency)
         self._full_marker = FullMarker(self._shared)
         self._full_workers: Iterable[str] = ()
         self._suspects: list[Due] = []
@@ -101,6 +103,7 @@ class TimerWorker(JobSession):
             *self._selection.tasks(),
             self._orphans.run(),
             self._cleanup.run(),
+            self._hanging_jobs.run(),
             self._run_loop(),
         )
         try:
@@ -297,5 +300,6 @@ class TimerWorker(JobSession):
 
     def _on_closed(self) -> None:
         super()._on_closed()
+        self._hanging_jobs.close()
         self._exchange.abandon()
         self._note_news()
