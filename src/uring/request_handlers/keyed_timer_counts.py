@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -38,8 +37,12 @@ RUNNING_KEYS_MAX = 1000
 """Backlogs are counted for at most this many of the concurrency keys that have running timers."""
 CANDIDATES_MAX = 50
 """Backlogs are also counted for this many of the most common keys among the oldest due timers."""
-RANGES_PER_READ = 100
-"""The number of ranges per read request.  etcd allows at most 128."""
+COUNTS_PER_READ = 20
+"""The number of ranges that one request counts.
+
+A node does not cache counts below 1,000, and starts a request again in another thread once it has
+visited 20,000 keys.  With this many ranges, a repeated request is not started twice.
+"""
 
 
 async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLimits:
@@ -97,17 +100,14 @@ class KeyedCounter:
     async def count(self, now: int, late_before: int) -> KeyedCounts:
         index = self._index
         limits = self._limits
-        first, everything = await self._read(
-            prefix_range(index.by_time, limit=1, keys_only=True),
-            prefix_range(index.by_time, count_only=True),
-        )
+        (first,) = await self._read(prefix_range(index.by_time, limit=1, keys_only=True))
         if not first.items:
             return KeyedCounts()
         last_period = max([now, *(each.time for each in self._parse(first))])
         oldest = await self._scan(index.by_time, index.period_of(last_period + PERIOD_MS))
         if not oldest.positions:
             return KeyedCounts()
-        backlogs = await self._count_by_key(self._candidates(oldest, now), now + 1)
+        backlogs = await self._count_by_key(oldest, self._candidates(oldest, now), now + 1)
         saturated = [key for key in backlogs if key in limits.saturated]
         late = 0
         if limits.limits_all_keys:
@@ -118,8 +118,10 @@ class KeyedCounter:
             # those timers from the total.  Count them first.  Otherwise, a timer that starts
             # between the two reads would be in the total but not subtracted, and so be reported as
             # late.
-            excused = await self._count_by_key(saturated, late_before)
+            excused = await self._count_by_key(oldest, saturated, late_before)
             late = await self._count_before(late_before) - sum(excused.values())
+        # This comes last, so that the node can continue from its count of the earlier periods.
+        (everything,) = await self._read(prefix_range(index.by_time, count_only=True))
         examples = sorted(
             (each.time, each.name)
             for each in oldest.positions
@@ -153,10 +155,20 @@ class KeyedCounter:
         candidates += (each.concurrency_key for each in oldest.skipped)
         return list(dict.fromkeys(candidates))
 
-    async def _count_by_key(self, keys: Sequence[str], before: int) -> dict[str, int]:
+    async def _count_by_key(self, scan: _Scan, keys: Sequence[str], before: int) -> dict[str, int]:
+        """Count each key's timers that are due before ``before``.
+
+        Only the keys whose timers ``scan`` may have missed need a query.
+        """
         index = self._index
-        counts = await self._count((index.due_of(it), index.due_before(it, before)) for it in keys)
-        return dict(zip(keys, counts, strict=True))
+        counts: dict[str, int] = {}
+        if keys and scan.is_complete:
+            seen = Counter(each.concurrency_key for each in scan.positions if each.time < before)
+            skipped = {each.concurrency_key for each in scan.skipped}
+            counts = {key: seen[key] for key in keys if key not in skipped}
+        unread = [key for key in keys if key not in counts]
+        found = await self._count((index.due_of(it), index.due_before(it, before)) for it in unread)
+        return counts | dict(zip(unread, found, strict=True))
 
     async def _count_before(self, time: int) -> int:
         index = self._index
@@ -191,13 +203,15 @@ class KeyedCounter:
     def _parse(self, page: RangeResult) -> list[Position]:
         positions = []
         for item in page.items:
-            with suppress(ValueError):  # Skip keys that uring did not write.
+            try:
                 positions.append(self._index.parse_entry(item.key.decode()))
+            except ValueError:  # Skip keys that uring did not write.
+                continue
         return positions
 
     async def _count(self, ranges: Iterable[tuple[str, str]]) -> list[int]:
         counts: list[int] = []
-        for batch in batched(list(ranges), RANGES_PER_READ):
+        for batch in batched(list(ranges), COUNTS_PER_READ):
             results = await self._read(*(key_range(*each, count_only=True) for each in batch))
             counts += (each.count for each in results)
         return counts

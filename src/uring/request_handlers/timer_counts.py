@@ -36,12 +36,7 @@ from uring.core.recipes.timers import (
 )
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.keyed_timer_counts import (
-    FEW_KEYS,
-    RANGES_PER_READ,
-    KeyedCounter,
-    read_limits,
-)
+from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.request_handlers.timer_sets import similar_set
 from uring.utils.batching import batched
@@ -52,6 +47,8 @@ EXAMINED_MAX = 10_000
 Any further timers are only counted.
 """
 EXAMPLES_MAX = 5
+KEYS_PER_READ = 100
+"""The number of keys per read request.  etcd allows at most 128."""
 
 
 class GetAllTimers(ReadingTask, frozen=True):
@@ -101,8 +98,8 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     is_large = len(runs.items) + len(failed.items) > FEW_KEYS
     running, orphans = await compute(engine, partial(_claims, keys, runs, workers), is_large)
     interrupted = await _not_cancelled(engine, keys, orphans, is_stale)
-    problems, harmless = await compute(engine, partial(_failures, keys, failed), is_large)
-    states = await compute(engine, partial(_prospects, keys, failed), is_large)
+    problems, states = await compute(engine, partial(_failures, keys, failed), is_large)
+    harmless = len(failed.items) - sum(map(len, problems.values()))
     state_counts = Counter(states.values())
     unkeyed = list(_due_times(keys, first))
     next_times = [start for start, _ in (*unkeyed, *interrupted)]
@@ -219,25 +216,28 @@ async def _not_cancelled(
 ) -> list[tuple[int, str]]:
     """Return those (start time, name) pairs of dead workers' claims whose timers still exist."""
     found = []
-    for batch in batched(orphans, RANGES_PER_READ):
+    for batch in batched(orphans, KEYS_PER_READ):
         timers = (Range(CLIENT + (keys.timer + name).encode(), keys_only=True) for _, name in batch)
         results = await read(engine, *timers, stale=is_stale)
         found += [each for each, timer in zip(batch, results, strict=True) if timer.items]
     return found
 
 
-def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], int]:
+def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]], dict[str, str]]:
     """Classify the recorded failures as "crashing", "hanging" or "failed".
 
-    Return ``{category: {timer name: detail}}``, and the number of failure records that were
-    ignored, such as those for a single interruption.
+    Return ``{category: {timer name: detail}}``, and a map of each timer's name to "retrying" or
+    "given_up".  A timer that has moved on to another run is in neither of these two states.
     """
     problems: dict[str, dict[str, str]] = {"crashing": {}, "hanging": {}, "failed": {}}
+    states = {}
     for item in failed.items:
         failure = Failure.decode(item.value)
         name = _name(item, keys.failed)
         if failure is None:
             continue
+        if failure.failed or not failure.moved_on:
+            states[name] = "given_up" if failure.failed else "retrying"
         if failure.error.startswith(TIMED_OUT):
             problems["hanging"][name] = failure.error
         elif failure.crashes >= SUSPECT_CRASHES and not failure.failed:
@@ -245,20 +245,7 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
         # Ignore a single interruption, which is normal when a worker dies.
         elif failure.error != INTERRUPTED:
             problems["failed"][name] = failure.error
-    return problems, len(failed.items) - sum(map(len, problems.values()))
-
-
-def _prospects(keys: Keys, failed: RangeResult) -> dict[str, str]:
-    """Map each failed timer's name to "retrying" or "given_up".
-
-    A timer that has moved on to another run is in neither state, and is omitted.
-    """
-    states = {}
-    for item in failed.items:
-        failure = Failure.of(item)
-        if failure and (failure.failed or not failure.moved_on):
-            states[_name(item, keys.failed)] = "given_up" if failure.failed else "retrying"
-    return states
+    return problems, states
 
 
 async def _blocking(

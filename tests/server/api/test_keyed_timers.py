@@ -104,6 +104,13 @@ class CountTests(KeyedTestCase):
         await self.assert_counts(limited=70, late=6)
         self.assertGreaterEqual((await self.read("/timers/mail"))["overdue"], 70)
 
+    async def test_backlog_is_exact_although_the_scan_skips_most_of_it(self):
+        self.patch(keyed_timer_counts, "PAGE_ENTRIES", 2)
+        await self.fill("a", *[-60] * 7, 60)
+        await self.fill("b", -30, 60)
+        backlogs = (await self.read("/timers/mail"))["backlogs"]
+        self.assertEqual([(each["key"], each["due"]) for each in backlogs], [("a", 7), ("b", 1)])
+
     async def test_other_keys_in_the_indexes_are_no_timers(self):
         others = (f"{KEYS.keyed.by_time}0", f"{KEYS.keyed.due}0", f"{KEYS.keyed.slot}0")
         await self.store(dict.fromkeys(others, "text"))

@@ -15,8 +15,8 @@ numbers below N.
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
-from urllib.parse import unquote
 
 from uring.core.recipes.errors import InvalidValue
 from uring.core.recipes.stored_json import Stored
@@ -24,6 +24,9 @@ from uring.core.recipes.stored_json import Stored
 CONCURRENCY_KEY_BYTES_MAX = 200
 PERIOD_MS = 10_000
 TIME_DIGITS = 15
+_TIME = f"([0-9]{{{TIME_DIGITS}}})"
+_DUE_ENTRY = re.compile(f"((?:[^/%]++|%25|%2F)++)/{_TIME}/(.*)", re.DOTALL)
+_BY_TIME_ENTRY = re.compile(f"{_TIME}/{_DUE_ENTRY.pattern}", re.DOTALL)
 
 
 class SlotInfo(Stored, frozen=True):
@@ -87,15 +90,14 @@ class KeyedIndex:
     def parse_entry(self, key: str) -> Position:
         """Parse a key of either index.  Raises InvalidValue if the key is malformed."""
         if key.startswith(self.by_time):
-            rest = key.removeprefix(self.by_time).partition("/")[2]
-        else:
-            rest = key.removeprefix(self.due)
-        escaped, _, rest = rest.partition("/")
-        time, _, name = rest.partition("/")
-        if escaped and len(time) == TIME_DIGITS and time.isdecimal():
-            position = Position(unquote(escaped), int(time), name)
-            if key in self.entry_keys(position):
-                return position
+            if found := _BY_TIME_ENTRY.match(key, len(self.by_time)):
+                period, escaped, digits, name = found.groups()
+                time = int(digits)
+                if int(period) == time - time % PERIOD_MS:
+                    return Position(_unescape(escaped), time, name)
+        elif key.startswith(self.due) and (found := _DUE_ENTRY.match(key, len(self.due))):
+            escaped, digits, name = found.groups()
+            return Position(_unescape(escaped), int(digits), name)
         raise InvalidValue(f"{key!r} is not the key of a due time")
 
     def slots_of(self, concurrency_key: str) -> str:
@@ -113,9 +115,13 @@ class KeyedIndex:
         escaped, _, number = key.removeprefix(self.slot).partition("/")
         if not (escaped and number.isdecimal() and len(number) < 10):
             raise InvalidValue(f"{key!r} is not the key of a slot")
-        return unquote(escaped), int(number)
+        return _unescape(escaped), int(number)
 
 
 def _escape(concurrency_key: str) -> str:
     """Escape slashes, so that one concurrency key's prefix cannot match another's entries."""
     return concurrency_key.replace("%", "%25").replace("/", "%2F")
+
+
+def _unescape(escaped: str) -> str:
+    return escaped.replace("%2F", "/").replace("%25", "%")
