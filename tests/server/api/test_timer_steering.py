@@ -175,6 +175,20 @@ class CancelManyTests(SteeringTestCase):
         page = await self.post("cancel-many", {"prefix": "a", "cursor": b"b".hex()})
         self.assertEqual(page, {"count": 0, "cursor": None})
 
+    async def test_an_option_that_would_be_ignored_is_refused(self):
+        await self.store(waiting("a", 60))
+        for action, body in (
+            ("cancel-many?dry_run=true", {"prefix": ""}),
+            ("cancel-many?concurrency_key=7", {"prefix": ""}),
+            ("resume", {"concurrency_key": "7"}),
+            ("pause?timer=a", None),
+            ("pause", {"timer": "a"}),
+        ):
+            response = await self.request("POST", f"/timers/mail/{action}", body)
+            self.assertEqual(response.code, 400, action)
+        self.assertEqual(await self.counts("waiting", "paused"), [1, False])
+        await self.post("pause", {})
+
     async def test_a_request_without_a_prefix_is_refused(self):
         for body in ({}, {"prefix": "", "concurrency_key": ""}, {"prefix": "", "key": "7"}):
             response = await self.request("POST", "/timers/mail/cancel-many", body)

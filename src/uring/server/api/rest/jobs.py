@@ -7,6 +7,7 @@ from typing import Any
 from attrs import define
 from twisted.web.http import Request
 
+from uring.errors import BadRequest
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
 from uring.request_handlers.timer_actions import FailedTimers, RetryFailed, SteerTimer
@@ -22,6 +23,8 @@ from uring.request_handlers.timer_steering import (
 )
 from uring.server.api.rest.base_routes import Routes, body
 from uring.server.api.rest.parameters import job_name_in, parse_query
+
+_EMPTY_BODIES = (b"", b"{}", b"null")
 
 
 @define(eq=False, slots=False)
@@ -80,17 +83,32 @@ class JobRoutes(Routes):
 
     @app.route("/timers/<name>/pause", methods=["POST"])
     async def pause_timers(self, request: Request, name: str) -> bytes:
+        _refuse_options(request)
         return await self.run(request, PauseTimers(job_name_in(request), self._caller()))
 
     @app.route("/timers/<name>/resume", methods=["POST"])
     async def resume_timers(self, request: Request, name: str) -> bytes:
+        _refuse_options(request)
         return await self.run(request, ResumeTimers(job_name_in(request)))
 
     @app.route("/timers/<name>/cancel-many", methods=["POST"])
     async def cancel_timers(self, request: Request, name: str) -> bytes:
+        _refuse_query(request)
         chosen = body(request, ChosenTimers)
         return await self.run(request, CancelTimers(job_name_in(request), chosen, self._caller()))
 
     def _caller(self) -> str:
         token = self.engine.token if isinstance(self.engine, Guard) else None
         return "dashboard or REST" + (f", token {token.name}" if token and token.name else "")
+
+
+def _refuse_query(request: Request) -> None:
+    """Raise BadRequest for a query string.  Ignoring ``?dry_run=true`` would delete timers."""
+    if request.uri.partition(b"?")[2]:
+        raise BadRequest("this route takes no query parameters; its options go in the JSON body")
+
+
+def _refuse_options(request: Any) -> None:
+    """Raise BadRequest if the request may be meant for only some of the set's timers."""
+    if request.uri.partition(b"?")[2] or request.content.read().strip() not in _EMPTY_BODIES:
+        raise BadRequest("this route acts on the whole set, and takes no options")
