@@ -51,6 +51,13 @@ class SteeringTests(CommandTestCase):
         self.wait_until(lambda: runs)
         self.assertIn(f"run id    {runs[0]}\n", shown)
 
+    def test_an_unreadable_timer_is_not_called_missing(self):
+        self.client.put(Keys("mail").timer + "ada", "{}")
+        for command in ("show", "trigger", "retry"):
+            self.assertIn(
+                "cannot read the timer 'ada'", self.timers(command, "mail", "ada", code=1)
+            )
+
     def test_cancel_many_needs_yes_without_a_terminal(self):
         self.mail.set_many({f"7/{number}": {"after": 600} for number in range(1001)})
         self.mail.set("8/a", after=600, concurrency_key="8")

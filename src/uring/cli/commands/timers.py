@@ -363,6 +363,10 @@ def remove_keys_(client: Client, settings: Settings, set_name: str | None) -> No
 
 
 def _missing(client: Client, set_name: str, name: str, has_history: bool = False) -> Stop:
+    stored = client.get(Keys(set_name).timer + name, detail=True)
+    if stored is not None and Record.of(stored) is None:
+        text = f"this release cannot read the timer {name!r}; set it again, or cancel it"
+        return Stop(exit_codes.NOT_FOUND, text)
     hint = "; `uring timers history` shows what happened to it" if has_history else ""
     if unknown := unknown_set(client, set_name):
         hint = f": {unknown}"
