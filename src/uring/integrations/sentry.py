@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 import uuid
+import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -197,7 +198,7 @@ class _Monitor:
     """
 
     def __init__(self, attempt: Attempt) -> None:
-        self._slug = re.sub(r"[^\w-]+", "-", attempt.name.lower()).strip("-")[:SLUG_LENGTH]
+        self._slug = _slug(attempt.name)
         self._config = _monitor_config(attempt.timetable)
         self._began = time.monotonic()
         options = sentry_sdk.get_client().options
@@ -212,6 +213,18 @@ class _Monitor:
         if (status := _CHECK_IN_STATUSES.get(outcome)) is not None:
             seconds = time.monotonic() - self._began
             capture_checkin(self._slug, self._id, status, seconds, self._config)
+
+
+def _slug(name: str) -> str:
+    """Return the monitor's name for the schedule ``name``.
+
+    Dotted paths often differ only at their end, so a shortened name ends in a hash.
+    """
+    slug = re.sub(r"[^\w-]+", "-", name.lower()).strip("-")
+    if len(slug) <= SLUG_LENGTH:
+        return slug
+    ending = f"-{zlib.crc32(slug.encode()):08x}"
+    return slug[: SLUG_LENGTH - len(ending)] + ending
 
 
 def _monitor_config(timetable: Timetable) -> MonitorConfig | None:

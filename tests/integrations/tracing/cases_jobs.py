@@ -267,6 +267,15 @@ class BlockingTests(SynchronousTestCase):
         expected = {"schedule": schedule, "timezone": "Europe/Berlin"}
         self.assertEqual(sent[0]["monitor_config"], expected)
 
+    def test_long_names_with_the_same_beginning_have_their_own_monitors(self):
+        sentry.instrument(self.client, monitors=True)
+        for name in "charge", "refund":
+            path = f"company.billing.subscriptions.scheduled_jobs.nightly.{name}"
+            self.client.schedule(path, cron="0 3 1 1 *").start(lambda run: None)
+        self.node.advance(days=366)
+        slugs = {each["monitor_slug"] for each in self.sdks.sent("check_in")}
+        self.assertEqual([len(each) for each in slugs], [50, 50])
+
     def test_anything_but_a_client_is_refused(self):
         for module in sentry, opentelemetry:
             for wrong in self.timers, Client, None:
