@@ -8,13 +8,14 @@ from typing import Any
 from uring.client.context import Context
 from uring.client.errors import InvalidType
 from uring.client.jobs.tracing import Spans, Tracer, Tracers
+from uring.client.wrappers import core_of
 
 _process_tracers: Tracers = {}
 """The tracers of all instrumented clients in this process, by name."""
 
 
 def context_of(client: Any) -> Context:
-    core = getattr(client, "_core", client)
+    core = core_of(client)
     if not hasattr(core, "around_jobs") or isinstance(core, type):
         raise InvalidType(f"instrument needs a uring Client, not {client!r:.100}")
     context: Context = core._context
@@ -58,5 +59,5 @@ def _in_spans(run: Any) -> AbstractContextManager[object]:
 
 
 def _spans_of(run: Any) -> Spans | None:
-    execution = getattr(run, "_core", run)._execution
+    execution = core_of(run)._execution
     return None if execution is None else execution.spans

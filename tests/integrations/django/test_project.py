@@ -14,7 +14,18 @@ from uring.testing.node import fresh_node
 (README_TIMER,) = (it.text for it in blocks((ROOT / "README.md").read_text("utf-8")) if it.test)
 """cases_testing.py runs this."""
 
-CASES = ("locks", "jobs", "outbox", "relay", "settings", "delayed", "limits", "items", "steering")
+CASES = (
+    "locks",
+    "jobs",
+    "outbox",
+    "relay",
+    "settings",
+    "delayed",
+    "limits",
+    "items",
+    "steering",
+    "health",
+)
 
 
 @slow

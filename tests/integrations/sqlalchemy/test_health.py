@@ -2,20 +2,42 @@
 
 import asyncio
 import socket
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
+import flask
+from flask_sqlalchemy import SQLAlchemy
 from sqlalchemy import MetaData
 
 from contrib.cluster import free_ports
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
 from tests.support.probes import probe
-from tests.support.waiting import WAIT_SECONDS, wait_until
+from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, wait_until
 from uring.client.sync import Client
 from uring.integrations import health_port
 from uring.integrations.sql import bounded_calls, health
 from uring.integrations.sqlalchemy import Database
+
+FORKING = """
+import os, sys
+from sqlalchemy import MetaData, NullPool, create_engine
+from sqlalchemy.orm import sessionmaker
+from uring.client.sync import Client
+from uring.integrations.sql import bounded_calls
+from uring.integrations.sqlalchemy import Database
+
+bounded_calls.WAIT_SECONDS = 20
+engine = create_engine(sys.argv[1], poolclass=NullPool)
+database = Database(Client(), sessionmaker(engine), MetaData())
+database.health()
+if os.fork():
+    os.wait()
+else:
+    print(database.health().problems)
+"""
 
 
 class BlockingTests(OutboxTestCase):
@@ -43,6 +65,7 @@ class BlockingTests(OutboxTestCase):
             return []
 
         self.patch(bounded_calls, "WAIT_SECONDS", 0.05)
+        self.patch(bounded_calls, "RETRY_SECONDS", TEST_SECONDS)
         self.patch(health, "_inspect", hang)
         for _ in range(3):
             self.assertIn("cannot be reached", self.database.health().problems[0])
@@ -50,6 +73,37 @@ class BlockingTests(OutboxTestCase):
         self.assertEqual(len(calls), 1)
         answered.set()
         wait_until(self.database.health)
+
+    def test_health_recovers_although_an_earlier_query_still_hangs(self):
+        is_hanging = Event()
+        answered = Event()
+        self.addCleanup(answered.set)
+
+        def hang_once(backend, outboxes):
+            if not is_hanging.is_set():
+                is_hanging.set()
+                answered.wait()
+            return []
+
+        self.patch(bounded_calls, "WAIT_SECONDS", 0.05)
+        self.patch(bounded_calls, "RETRY_SECONDS", 0.05)
+        self.patch(health, "_inspect", hang_once)
+        self.assertFalse(self.database.health())
+        wait_until(self.database.health)
+
+    def test_forked_child_of_a_checked_process_is_healthy(self):
+        program = [sys.executable, "-W", "ignore", "-c", FORKING, self.url]
+        self.assertEqual(subprocess.check_output(program, text=True, timeout=TEST_SECONDS), "[]\n")
+
+    def test_flask_application_is_healthy_before_its_first_timer(self):
+        db = SQLAlchemy()
+        database = Database(self.client, db.session, db.metadata)
+        app = flask.Flask("shop")
+        app.config["SQLALCHEMY_DATABASE_URI"] = self.url
+        db.init_app(app)
+        with app.app_context():
+            self.addCleanup(db.engine.dispose)
+            self.assertEqual(database.health().problems, [])
 
     def test_only_readiness_fails_in_an_outage_of_the_cluster(self):
         [port] = free_ports(1)

@@ -1,14 +1,16 @@
 """Items that commit with a session, and the worker that serves them."""
 
 import asyncio
+import contextlib
 import signal
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from queue import SimpleQueue
 from unittest import mock
 
-from sqlalchemy import MetaData
-from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy import MetaData, text
+from sqlalchemy.exc import DBAPIError, InvalidRequestError
 from sqlalchemy.orm import scoped_session
 
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
@@ -20,7 +22,13 @@ from uring.client import LockLost
 from uring.client.assignments.assignment import Assignment
 from uring.client.partitions.partitions import Partitions
 from uring.errors import Forbidden, Unavailable
-from uring.integrations.sql import outbox_problems, outbox_relay, outbox_sweeper
+from uring.integrations.sql import (
+    fence_table,
+    outbox_problems,
+    outbox_relay,
+    outbox_sweeper,
+    owned_items,
+)
 from uring.integrations.sql.item_changes import change_items
 from uring.integrations.sql.outbox_table import OutboxTable
 from uring.integrations.sqlalchemy import Database
@@ -92,6 +100,14 @@ class SqliteChangeTests(ItemTestCase):
         self.assertEqual(self.revision(), before)
         self.commit(self.accounts.add, "a", data=2)
         self.assertEqual(self.items(), {"a": 2})
+
+    def test_item_that_is_removed_and_added_again_is_restarted(self):
+        self.accounts.add(None, "a", data=1)
+        before = self.revision()
+        with self.sessions.begin() as session:
+            self.accounts.remove(session, "a")
+            self.accounts.add(session, "a", data=1)
+        self.assertGreater(self.revision(), before)
 
     def test_many_large_items_are_relayed(self):
         expected = {
@@ -244,6 +260,29 @@ class SqliteWorkerTests(ItemTestCase):
                 getattr(session, end)()
                 session.add(Effect(text=end))
         self.assertEqual(self.effects(), [])
+
+    def test_block_that_catches_a_database_error_commits_or_raises(self):
+        account = self.serve_one()
+        expected = []
+        with contextlib.suppress(InvalidRequestError):
+            with account.transaction() as session:
+                session.add(Effect(text="charged"))
+                session.flush()
+                with contextlib.suppress(DBAPIError):
+                    session.execute(text("SELECT * FROM missing"))
+            expected = ["charged"]
+        self.assertEqual(self.effects(), expected)
+
+    def test_wait_for_the_row_is_a_problem_until_it_ends(self):
+        self.patch(fence_table, "ROW_SECONDS", 0.02)
+        self.patch(owned_items, "GRACE_SECONDS", 0)
+        account = self.serve_one()
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        with self.assertLogs("uring"), account.transaction():
+            blocked = pool.submit(self.write, account, "second")
+            wait_until(lambda: "another transaction" in str(self.client.health().problems))
+        blocked.result(WAIT_SECONDS)
+        wait_until(self.client.health)
 
     def test_handler_can_remove_its_item_in_its_transaction(self):
         account = self.serve_one()

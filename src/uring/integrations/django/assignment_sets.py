@@ -12,6 +12,7 @@ from attrs import frozen
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.values import Data
+from uring.client.wrappers import core_of
 from uring.errors import NotFound
 from uring.integrations.django.backend import (
     DjangoBackend,
@@ -23,7 +24,6 @@ from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_json, aware_times_in_queries
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.outbox import change_set, use_items
-from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
 from uring.integrations.sql.item_service import (

@@ -8,7 +8,11 @@ from functools import partial
 from uring.client.health import Health
 from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.lazy_client import client
-from uring.integrations.django.lent_connections import borrowed, call_in_thread
+from uring.integrations.django.lent_connections import (
+    call_in_thread,
+    outside_transaction,
+    with_reconnect,
+)
 from uring.integrations.django.outbox import used_databases, used_outboxes
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS
 from uring.integrations.sql.health import database_problems
@@ -29,5 +33,5 @@ def health() -> Health:
 
 
 def _call(alias: str, check: Callable[[], list[str]]) -> list[str]:
-    with borrowed(alias):
-        return call_in_thread(alias, check, WAIT_SECONDS)
+    read = partial(with_reconnect, alias, check)
+    return outside_transaction(alias, partial(call_in_thread, alias, read, WAIT_SECONDS))

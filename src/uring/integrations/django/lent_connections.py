@@ -10,21 +10,19 @@ import asyncio
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, wait
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from contextvars import copy_context
 from typing import Any, Generic, TypeVar
 
-from django.db import connections
+from django.db import Error, connections
 
+from uring.integrations.django.commit_hooks import is_in_real_transaction
+from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import context
+from uring.integrations.sql.bounded_calls import RETRY_SECONDS
 
 T = TypeVar("T")
-RETRY_SECONDS = 10.0
-"""How long new calls fail immediately while a timed-out call is still hanging.
-
-Each hanging call occupies a thread, so this keeps threads from piling up.
-"""
 _hanging: dict[str, tuple[Future[Any], float]] = {}
 """For each database alias, the future of the last call that timed out, and when it timed out."""
 
@@ -56,8 +54,32 @@ def call_in_thread(using: str, function: Callable[[], T], seconds: float | None 
     return loan.outcome.result()
 
 
+def outside_transaction(using: str, function: Callable[[], T]) -> T:
+    """Call ``function`` where the connection to ``using`` has no transaction, so it can be lent.
+
+    Inside a transaction, that is another thread.  The caller's connection would see uncommitted
+    rows, and a timeout would take it away together with its transaction.
+    """
+    if is_in_real_transaction(connections[using]):
+        with ThreadPoolExecutor(1) as thread:
+            result: T = thread.submit(call_and_clean_up, function).result()
+            return result
+    with _borrowed(using):
+        return function()
+
+
+def with_reconnect(using: str, read: Callable[[], T]) -> T:
+    """Call ``read``, and retry it with a new connection, in case the database has restarted."""
+    if connections[using].connection is not None:
+        try:
+            return read()
+        except Error:
+            connections[using].close()
+    return read()
+
+
 @contextmanager
-def borrowed(using: str) -> Iterator[None]:
+def _borrowed(using: str) -> Iterator[None]:
     """Close the connection to ``using`` on exit if the block opened it.
 
     The calling thread or async task may never close the connection itself, and would leak it.

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import cache, partial
 from typing import TypeVar
 
 from django.apps import apps
 from django.core.exceptions import AppRegistryNotReady
-from django.db import DEFAULT_DB_ALIAS, Error, connections, router
+from django.db import DEFAULT_DB_ALIAS, connections, router
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
 
@@ -17,16 +16,19 @@ from uring.errors import Unavailable
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_alias, log
 from uring.integrations.django.commit_hooks import (
     change_on_commit,
-    is_in_real_transaction,
     open_transactions,
     relay_on_commit,
 )
-from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import context
-from uring.integrations.django.lent_connections import NoAnswer, borrowed, call_in_thread
+from uring.integrations.django.lent_connections import (
+    NoAnswer,
+    call_in_thread,
+    outside_transaction,
+    with_reconnect,
+)
 from uring.integrations.django.registry import jobs
 from uring.integrations.sql.backend import VENDORS
-from uring.integrations.sql.item_backend import ItemBackend, for_items, item_set_name
+from uring.integrations.sql.item_backend import ItemBackend, item_set_name
 from uring.integrations.sql.outbox import Outbox, sets_by_digest, total_backlog
 from uring.integrations.sql.outbox_table import Backlog, Row
 from uring.integrations.sql.table_access import Access
@@ -46,6 +48,12 @@ _item_databases: set[str | None] = set()
 
 If the project declares none, the item outbox table is never queried.
 """
+_timer_databases: set[str | None] = set()
+"""The ``using`` argument of each declared timer set."""
+
+
+def use_timers(using: str | None) -> None:
+    _timer_databases.add(using)
 
 
 def use_items(using: str | None) -> None:
@@ -108,8 +116,6 @@ def change_set(
     chosen = waiting[0] if using is None else connections[using]
     outbox = _outbox_of(set_name, chosen.alias)
     connection = DjangoConnection(chosen.alias)
-    if isinstance(outbox.backend, ItemBackend):
-        for_items(connection)
     if not all(each.in_atomic_block for each in waiting):
         raise TransactionManagementError("without autocommit, make changes in an atomic block")
     if using is None and len(waiting) > 1:
@@ -139,31 +145,34 @@ def _change_directly(
     change: Callable[[], T],
     is_committed: bool = False,
 ) -> T:
-    for alias in outbox_databases(using):
-        outbox = _outbox_of(set_name, alias)
-        with borrowed(alias):
-            if (access := _access(set_name, alias, is_committed)) is not None:
-                call_in_thread(alias, partial(outbox.supersede, set_name, rows, access))
+
+    def supersede(outbox: Outbox, access: Access) -> None:
+        outbox.supersede(set_name, rows, access)
+
+    for_each_outbox(set_name, using, supersede, is_committed)
     return change()
 
 
-def flush_set(set_name: str, using: str | None, prefix: str) -> None:
-    """Send the committed outbox changes to the cluster, for timers named with ``prefix``."""
+def for_each_outbox(
+    set_name: str,
+    using: str | None,
+    function: Callable[[Outbox, Access], T],
+    is_committed: bool = False,
+) -> list[T]:
+    """Call ``function`` with each outbox that may hold changes for a set, and return the results.
+
+    The calls see only committed rows.  For ``is_committed``, see :func:`_access`.
+    """
+    results = []
+
+    def call(alias: str) -> None:
+        if (access := _access(set_name, alias, is_committed)) is not None:
+            outbox = _outbox_of(set_name, alias)
+            results.append(call_in_thread(alias, partial(function, outbox, access)))
+
     for alias in outbox_databases(using):
-        flush = partial(_flush_set, set_name, alias, prefix)
-        # Inside a transaction, flush from another thread, which has its own connection.  The
-        # current connection would also see uncommitted rows, which may still be rolled back.
-        if is_in_real_transaction(connections[alias]):
-            with ThreadPoolExecutor(1) as thread:
-                thread.submit(call_and_clean_up, flush).result()
-        else:
-            flush()
-
-
-def _flush_set(set_name: str, alias: str, prefix: str) -> None:
-    with borrowed(alias):
-        if _access(set_name, alias, is_committed=False) is not None:
-            call_in_thread(alias, partial(_outbox_of(set_name, alias).flush_set, set_name, prefix))
+        outside_transaction(alias, partial(call, alias))
+    return results
 
 
 def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
@@ -176,7 +185,7 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
     may_have_outbox = _has_outbox.get(outbox, True)
     seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
-        access = call_in_thread(alias, partial(_read_access, outbox, alias), seconds)
+        access = call_in_thread(alias, partial(with_reconnect, alias, outbox.access), seconds)
     # Also catch the error that Django raises when a test is not allowed to use the database.
     except Exception as error:
         if isinstance(error, NoAnswer) and not may_have_outbox:
@@ -200,24 +209,14 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
     return access if _has_outbox[outbox] else None
 
 
-def _read_access(outbox: Outbox, alias: str) -> Access:
-    if connections[alias].connection is not None:
-        try:
-            return outbox.access()
-        # The connection may be stale after a database restart, so retry with a new one.
-        except Error:
-            connections[alias].close()
-    return outbox.access()
-
-
 def outbox_databases(using: str | None) -> list[str]:
     """Return the databases whose outbox can hold changes for a set declared with ``using``."""
     return [each for each in _databases() if using in (None, each)]
 
 
 def used_databases() -> list[str]:
-    """Return the databases that have an outbox and are known to be used by the project's jobs."""
-    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *_item_databases}
+    """Return the databases that have an outbox and are known to be used by the project."""
+    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *_timer_databases, *_item_databases}
     return [each for each in _databases() if each in used]
 
 

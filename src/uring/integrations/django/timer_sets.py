@@ -19,7 +19,12 @@ from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
 from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client, context
-from uring.integrations.django.outbox import change_set, flush_set, outbox_databases
+from uring.integrations.django.outbox import (
+    change_set,
+    for_each_outbox,
+    outbox_databases,
+    use_timers,
+)
 from uring.integrations.django.registry import Caller, Job, jobs
 from uring.integrations.sql.job_options import (
     HandlerOptions,
@@ -28,6 +33,7 @@ from uring.integrations.sql.job_options import (
     with_limit_caller,
 )
 from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_superseded
+from uring.integrations.sql.steering import before_cancel_many, before_trigger
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 
 if TYPE_CHECKING:
@@ -116,16 +122,20 @@ class TimerSet(Generic[Data]):
         :param concurrency_key: If given, only timers with this key are deleted.
         """
         timers = self._timers
-        flush_set(timers.name, self.using, prefix)
-        return timers.cancel_many(prefix, concurrency_key=concurrency_key)
+        prepare = partial(before_cancel_many, timers, prefix, concurrency_key)
+        cancelled = sum(for_each_outbox(timers.name, self.using, prepare))
+        return cancelled + timers.cancel_many(prefix, concurrency_key=concurrency_key)
 
     def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
-        due or running is left unchanged.
+        due or running is left unchanged.  The call takes effect immediately, after any committed
+        change to the timer that is still in the outbox.
         """
-        return self._timers.trigger(name)
+        timers = self._timers
+        for_each_outbox(timers.name, self.using, partial(before_trigger, timers, name))
+        return timers.trigger(name)
 
     def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.
@@ -233,6 +243,7 @@ def timers(
         timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
     :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
     """
+    use_timers(using)
     return TimerSet(name, ttl, using, keep, data_type)
 
 

@@ -21,16 +21,13 @@ from uring.core.recipes.schedules.keys import STATE
 from uring.core.recipes.timers import Keys
 from uring.integrations.sql.backend import Backend, Connection
 from uring.integrations.sql.database_errors import is_conflict, is_outage
-from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, confirm, require_held
+from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, atomic_while_held, confirm
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import timer_digest
 from uring.integrations.sql.preparation import begin_commit, mark_skipped, phase_of
-from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
 from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 
-ROW_SECONDS = 2.0
-"""How often a job that is blocked on a database row lock checks that it still owns its run."""
 RETRY_SECONDS = 0.05
 RETRY_SECONDS_MAX = 10.0
 """The initial and maximum retry delay after a rollback that was not the job's fault."""
@@ -86,26 +83,21 @@ class AtomicJob:
         connection = self.connection
         run = self.run
         record = partial(self._fences.record_run, self._key, run.id, run.token)
-        while True:
-            require_held(run)
-            with ExitStack() as block:
-                try:
-                    with_row = atomic_with_row(backend, connection, ROW_SECONDS, record)
-                    transaction = block.enter_context(with_row)
-                except RowBusy:
-                    backend.log.warning("%s is waiting for another transaction", run.title)
-                    continue
-                except connection.IntegrityError as error:
-                    self._skip(error)
-                    return None
-                with self._unless_superseded():
-                    result = _call(job)
-                    begin_commit(run)
-                    connection.flush()
-                    self._record_hooks(transaction)
-                if not self.is_local:
-                    confirm(backend, run)
-                return result
+        with ExitStack() as block:
+            try:
+                with_row = atomic_while_held(backend, connection, run, record)
+                transaction = block.enter_context(with_row)
+            except connection.IntegrityError as error:
+                self._skip(error)
+                return None
+            with self._unless_superseded():
+                result = _call(job)
+                begin_commit(run)
+                connection.flush()
+                self._record_hooks(transaction)
+            if not self.is_local:
+                confirm(backend, run)
+            return result
 
     @contextmanager
     def _unless_superseded(self) -> Iterator[None]:

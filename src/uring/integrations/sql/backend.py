@@ -92,6 +92,9 @@ class Backend(ABC):
     def connect(self) -> AbstractContextManager[Connection]:
         """Return a context manager that yields a connection, and commits its changes on exit."""
 
+    def choose_outbox_table(self, connection: Connection) -> None:  # noqa: B027
+        """Make ``connection``, which uses the timers' outbox table, use this backend's."""
+
     def release_connection(self, *, close: bool) -> None:  # noqa: B027
         """Release this background thread's database connection before the thread goes idle.
 
@@ -112,11 +115,6 @@ class Backend(ABC):
     async def in_background(self, function: Callable[[], None]) -> None:
         """Run the blocking ``function`` without blocking the client's event loop."""
         await self.context.runtime.to_thread(function)
-
-
-def core_of(given: Any) -> Any:
-    """Return the asynchronous object behind a blocking wrapper, or else ``given`` itself."""
-    return getattr(given, "_core", given)
 
 
 def driver_codes(error: BaseException | None) -> list[str]:

@@ -9,9 +9,16 @@ from functools import partial
 from queue import Empty, SimpleQueue
 from typing import Any, TypeAlias, TypeVar
 
+from uring.utils.runtime.base import monotonic
+
 T = TypeVar("T")
 WAIT_SECONDS = 3.0
 """How long a caller waits for a query before it gets a TimeoutError."""
+RETRY_SECONDS = 10.0
+"""How long new calls fail immediately while a timed-out call is still hanging.
+
+Each hanging call occupies a thread and a connection, so this keeps them from piling up.
+"""
 IDLE_SECONDS = 10.0
 """How long the idle thread waits for a request before it closes its connection and exits."""
 _Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
@@ -22,22 +29,23 @@ class BoundedCalls:
 
     def __init__(self, release_connection: Callable[..., None]) -> None:
         self._release_connection = release_connection
-        self._requests: SimpleQueue[_Request] = SimpleQueue()
+        self._thread: _QueryThread | None = None
         self._lock = threading.Lock()
-        self._has_thread = False
         self._late: Any = None
+        self._retry_at = 0.0
 
     def call(self, function: Callable[[], T]) -> T:
         """Call ``function`` in the thread and return its result, or raise TimeoutError.
 
         ``function`` must be read-only, because it is retried once after an error.  While an earlier
-        call is still hanging, new calls fail immediately instead of piling up behind it.
+        call is still hanging, new calls fail immediately for ``RETRY_SECONDS``.
         """
-        if self._late is None or self._late.done():
+        if self._late is None or self._late.done() or monotonic() >= self._retry_at:
             answer = self._wait_for(partial(self._call_with_retry, function))
             if answer.done():
                 result: T = answer.result()
                 return result
+            self._retry_at = monotonic() + RETRY_SECONDS
             self._late = answer
         raise TimeoutError(f"no answer within {WAIT_SECONDS:g} s")
 
@@ -45,31 +53,16 @@ class BoundedCalls:
         """Submit ``function``, and return its future once it is done or the wait times out."""
         answer: Future[Any] = Future()
         with self._lock:
-            self._requests.put((function, answer))
-            if not self._has_thread:
-                threading.Thread(target=self._serve, name="uring-outbox", daemon=True).start()
-                self._has_thread = True
-        wait([answer], WAIT_SECONDS)
+            thread = self._thread
+            # The thread is also gone in a forked child.
+            if thread is None or thread.is_retired or not thread.is_alive():
+                thread = self._thread = _QueryThread(self._lock, self._release_connection)
+                thread.start()
+            thread.requests.put((function, answer))
+        # After a failover, a query on an old connection may hang long after the database is back.
+        if not wait([answer], WAIT_SECONDS).done:
+            thread.is_retired = True
         return answer
-
-    def _serve(self) -> None:
-        while (request := self._next_request()) is not None:
-            function, answer = request
-            try:
-                answer.set_result(function())
-            except Exception as error:
-                answer.set_exception(error)
-        self._release_connection(close=True)
-
-    def _next_request(self) -> _Request | None:
-        while True:
-            try:
-                return self._requests.get(timeout=IDLE_SECONDS)
-            except Empty:
-                with self._lock:
-                    if self._requests.empty():
-                        self._has_thread = False
-                        return None
 
     def _call_with_retry(self, function: Callable[[], T]) -> T:
         try:
@@ -86,3 +79,32 @@ class BoundedCalls:
         finally:
             self._release_connection(close=has_failed)
         return result
+
+
+class _QueryThread(threading.Thread):
+    def __init__(self, lock: threading.Lock, release_connection: Callable[..., None]) -> None:
+        super().__init__(name="uring-outbox", daemon=True)
+        self.requests: SimpleQueue[_Request] = SimpleQueue()
+        self.is_retired = False
+        """Whether new requests must go to another thread."""
+        self._lock = lock
+        self._release_connection = release_connection
+
+    def run(self) -> None:
+        while (request := self._next_request()) is not None:
+            function, answer = request
+            try:
+                answer.set_result(function())
+            except Exception as error:
+                answer.set_exception(error)
+        self._release_connection(close=True)
+
+    def _next_request(self) -> _Request | None:
+        while True:
+            try:
+                return self.requests.get(timeout=IDLE_SECONDS)
+            except Empty:
+                with self._lock:
+                    if self.requests.empty():
+                        self.is_retired = True
+                        return None

@@ -10,10 +10,11 @@ This SQL table is unrelated to the outbox's fence keys, which are stored in the 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from attrs import frozen
 
@@ -45,6 +46,9 @@ DELETED_AT_ONCE = 100
 """The maximum number of old rows deleted after each insert.  This replaces a cleanup job."""
 CLEAN_UP_SECONDS = 0.05
 """How long cleanup waits for an old row that another transaction has locked."""
+ROW_SECONDS = 2.0
+"""How often work that is blocked on a row lock checks that it still owns its run or item."""
+T = TypeVar("T")
 _TRANSACTION = "txid_current()"
 _IS_RUN = "WHERE digest = :digest AND run = :run"
 
@@ -96,6 +100,31 @@ def while_held(backend: Backend, holder: Holder, call: Callable[[], Any]) -> Any
             if not is_transient(error):
                 raise
             backend.wait(holder.wait_lost(RETRY_SECONDS))
+
+
+@contextmanager
+def atomic_while_held(
+    backend: Backend,
+    connection: Connection,
+    holder: Holder,
+    lock_row: Callable[[], T],
+    on_busy: Callable[[], object] = lambda: None,
+) -> Iterator[T]:
+    """Like ``atomic_with_row``, but wait for the row until ``holder`` is lost.
+
+    ``on_busy`` is called every ``ROW_SECONDS`` during the wait.
+    """
+    with ExitStack() as block:
+        while True:
+            require_held(holder)
+            try:
+                with_row = atomic_with_row(backend, connection, ROW_SECONDS, lock_row)
+                result = block.enter_context(with_row)
+                break
+            except RowBusy:
+                backend.log.warning("%s is waiting for another transaction", holder.title)
+                on_busy()
+        yield result
 
 
 async def look(backend: Backend, key: str) -> Item | None:

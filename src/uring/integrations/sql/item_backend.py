@@ -32,13 +32,6 @@ def item_set_name(name: str) -> str | None:
     return name.removeprefix(PREFIX) if name.startswith(PREFIX) else None
 
 
-def for_items(connection: Connection) -> Connection:
-    """Make ``connection`` use the item outbox table, in the same schema as the timer outbox."""
-    schema, dot, _ = connection.outbox_table.rpartition(".")
-    connection.outbox_table = schema + dot + ITEM_OUTBOX
-    return connection
-
-
 @define(unsafe_hash=True)
 class ItemBackend(Backend):
     """A wrapper around the backend ``inner`` whose connections use the item outbox table."""
@@ -64,7 +57,12 @@ class ItemBackend(Backend):
     @contextmanager
     def connect(self) -> Iterator[Connection]:
         with self.inner.connect() as connection:
-            yield for_items(connection)
+            self.choose_outbox_table(connection)
+            yield connection
+
+    def choose_outbox_table(self, connection: Connection) -> None:
+        schema, dot, _ = connection.outbox_table.rpartition(".")
+        connection.outbox_table = schema + dot + ITEM_OUTBOX
 
     def release_connection(self, *, close: bool) -> None:
         self.inner.release_connection(close=close)

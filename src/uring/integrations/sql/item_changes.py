@@ -19,10 +19,11 @@ from uring.client.jobs.timers.changes import OPERATIONS_MAX, Changed, TimerChang
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
+from uring.client.wrappers import core_of
 from uring.core.recipes.assignments import Keys
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import Record
-from uring.integrations.sql.backend import core_of, quoted
+from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.outbox_table import Row, timer_digest
 
@@ -131,8 +132,9 @@ def _comparisons(
 def _writes(keys: Keys, change: TimerChange, found: Mapping[str, Item]) -> list[dict[str, Any]]:
     key = keys.item(change.name)
     value = _value(change)
-    # Do not rewrite an unchanged item, because any write restarts the item's handler.
-    if key in found and found[key].value == value:
+    # Do not rewrite an unchanged item, because any write restarts the item's handler.  An item that
+    # was removed and added again does count as changed.
+    if key in found and found[key].value == value and not change.resets:
         return [*change.also]
     write = delete_op(key) if value is None else put_op(key, value)
     return [write, delete_op(keys.error(change.name)), *change.also]

@@ -9,7 +9,8 @@ from typing import Any, Literal, TypedDict
 
 from uring.client.argument_checks import check_number, check_timeout
 from uring.client.jobs.background import BackgroundWorker
-from uring.integrations.sql.backend import Backend, core_of
+from uring.client.wrappers import core_of
+from uring.integrations.sql.backend import Backend
 
 
 class AssignmentOptions(TypedDict, total=False):

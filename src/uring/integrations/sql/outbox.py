@@ -29,7 +29,6 @@ from typing import TypeVar
 from attrs import frozen
 
 from uring.client import endpoint_override
-from uring.client.argument_checks import check_text
 from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.tracing import without_root_spans
 from uring.client.key_calls import KeyCalls
@@ -93,6 +92,7 @@ class Outbox:
         """Write ``rows`` in the current transaction, or return False if the table is missing."""
         if (running := running_timer.get()) is not None:
             running.before_own_changes(rows)
+        self.backend.choose_outbox_table(connection)
         with without_root_spans(self.backend.context.tracers):
             return write_rows(self.backend, connection, rows)
 
@@ -189,7 +189,7 @@ class Outbox:
         runtime = backend.context.runtime
         timeout = backend.context.timeout
         deadline = runtime.seconds() + timeout
-        table = self._table
+        table = self.table
         waiting = {row.digest: row.series_id for row in table.read(digests)}
         while waiting:
             relay = Relay(table, self._ask, timeout)
@@ -217,14 +217,18 @@ class Outbox:
                 backend.wait(runtime.sleep(_POLL_SECONDS))
 
     def flush_all(self) -> None:
-        self.flush(self._table.digests())
+        self.flush(self.table.digests())
 
-    def flush_set(self, timers: str, prefix: str) -> None:
-        """Like :meth:`flush`, for the timers of one set whose names start with ``prefix``."""
-        check_text("prefix", prefix)
-        if self.access() is not Access.MISSING:
-            names = self._table.names(timers)
-            self.flush(digest for digest, name in names.items() if name.startswith(prefix))
+    def flush_if_used(self, digests: Collection[str], access: Access) -> None:
+        """Like :meth:`flush`, for a database that may have no outbox, or may be read-only.
+
+        :param access: The result of :meth:`access`.
+        """
+        if access is Access.WRITABLE:
+            self.flush(digests)
+        elif access is Access.READ_ONLY and (waiting := self.table.read(digests)):
+            self.table.discard_read_only_connection()
+            raise Unavailable(f"{waiting[0].title} is waiting in the outbox, but {access.value}")
 
     def supersede(self, timers: str, rows: Collection[Row], access: Access) -> None:
         """Prepare for changes that bypass the outbox, so that no older outbox row can undo them.
@@ -235,27 +239,23 @@ class Outbox:
         :param access: The result of :meth:`access`.
         """
         digests = [row.digest for row in rows]
-        if access is Access.READ_ONLY and (waiting := self._table.read(digests)):
-            self._table.discard_read_only_connection()
-            raise Unavailable(f"{waiting[0].title} is waiting in the outbox, but {access.value}")
-        if access is not Access.WRITABLE or not rows:
-            return
         try:
-            self.flush(digests)
-            self._ask(partial(refuse_older_relays, keys_of(timers), digests))
+            self.flush_if_used(digests, access)
+            if access is Access.WRITABLE and rows:
+                self._ask(partial(refuse_older_relays, keys_of(timers), digests))
         except DiskFull:
             if any(row.record is not None for row in rows):
                 raise
-            self._overwrite_waiting_rows(rows)
+            self.overwrite_waiting_rows(rows)
 
-    def _overwrite_waiting_rows(self, cancellations: Collection[Row]) -> None:
+    def overwrite_waiting_rows(self, cancellations: Collection[Row]) -> None:
         """Overwrite the cancelled timers' pending outbox rows with ``cancellations``.
 
         Called when the cluster is too full to accept the pending rows.  If those rows stayed, they
         would recreate the cancelled timers once the cluster has space again.
         """
         backend = self.backend
-        waiting = {row.digest for row in self._table.read([it.digest for it in cancellations])}
+        waiting = {row.digest for row in self.table.read([it.digest for it in cancellations])}
         rows = [row for row in cancellations if row.digest in waiting]
         if not rows:
             return
@@ -269,10 +269,10 @@ class Outbox:
         backend.wait(backend.wait(Sweeper.of(backend)).start())
 
     def access(self) -> Access:
-        return self._table.access()
+        return self.table.access()
 
     def backlog(self) -> Backlog:
-        return self._table.backlog()
+        return self.table.backlog()
 
     async def start_relay(self, *, is_used: bool = True) -> None:
         """Start the sweeper, which runs until :meth:`stop_relay` or ``client.close()`` is called.
@@ -285,7 +285,7 @@ class Outbox:
         await (await Sweeper.of(self.backend)).stop()
 
     @property
-    def _table(self) -> OutboxTable:
+    def table(self) -> OutboxTable:
         return OutboxTable(self.backend, self.backend.context.timeout)
 
     def _ask(self, request: Callable[[KeyCalls], Awaitable[T]]) -> T:

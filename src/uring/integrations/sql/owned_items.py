@@ -10,11 +10,14 @@ from typing import Any, Generic, cast
 
 from attrs import define, frozen
 
+from uring.client.problems import Problem
 from uring.client.values import Data
-from uring.integrations.sql.atomic_jobs import ROW_SECONDS
-from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.fence_table import Fences, require_held
-from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.integrations.sql.backend import Backend, Connection, driver_codes
+from uring.integrations.sql.fence_table import Fences, atomic_while_held, require_held
+
+GRACE_SECONDS = 5.0
+"""How long a transaction can keep waiting for its item's row before that counts as a problem."""
+_IN_FAILED_TRANSACTION = "25P02"
 
 
 class BaseOwnedItem(Generic[Data]):
@@ -74,22 +77,46 @@ def fenced_transaction(backend: Backend, connection: Connection, item: Any) -> I
 
     The item's row in the fence table stays locked, so the next owner waits for this transaction.
     """
-    if isinstance(item, LocalItem):
-        with connection.atomic():
-            yield
-        return
-    check = partial(Fences(backend, connection).check_token, _Holder(item))
-    while True:
-        require_held(item)
-        with ExitStack() as block:
-            try:
-                block.enter_context(atomic_with_row(backend, connection, ROW_SECONDS, check))
-            except RowBusy:
-                backend.log.warning("%s is waiting for another transaction", item.title)
-                continue
-            yield
+    with ExitStack() as block:
+        if isinstance(item, LocalItem):
+            block.enter_context(connection.atomic())
+        else:
+            _lock_row(block, backend, connection, item)
+        yield
+        _require_intact(connection)
+        if not isinstance(item, LocalItem):
             require_held(item)
-            return
+
+
+def _lock_row(block: ExitStack, backend: Backend, connection: Connection, item: Any) -> None:
+    """Enter the item's transaction in ``block``, and report a long wait for its row."""
+    check = partial(Fences(backend, connection).check_token, _Holder(item))
+    problem = Problem(backend.context, item.title, GRACE_SECONDS)
+    report = partial(
+        problem.report,
+        "is waiting for another transaction, such as that of a paused owner or an enclosing block",
+    )
+    try:
+        block.enter_context(atomic_while_held(backend, connection, item, check, report))
+    finally:
+        problem.resolve()
+
+
+def _require_intact(connection: Connection) -> None:
+    """Raise if the block has caught a database error, because COMMIT would silently roll back.
+
+    After such an error, PostgreSQL and Django both refuse further queries.
+    """
+    try:
+        connection.execute("SELECT 1")
+    except Exception as error:
+        is_refused = _IN_FAILED_TRANSACTION in driver_codes(error)
+        if not is_refused and not isinstance(error, connection.TransactionError):
+            raise
+        raise connection.TransactionError(
+            "the item's transaction is marked for rollback, so nothing is committed; to recover "
+            "from a database error, use a savepoint"
+        ) from error
 
 
 @frozen

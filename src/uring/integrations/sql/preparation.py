@@ -8,7 +8,7 @@ retry.  The worker waits, reports the problem, and restarts the same attempt.
 from __future__ import annotations
 
 from uring.client.jobs.run import Executing, Phase
-from uring.integrations.sql.backend import core_of
+from uring.client.wrappers import core_of
 from uring.integrations.sql.fence_table import Holder, require_held
 
 

@@ -328,9 +328,10 @@ class AsyncTimerSet(Generic[Data]):
         """Make the timer ``name`` due now, and return whether it exists.
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
-        due or running is left unchanged.
+        due or running is left unchanged.  The call takes effect immediately, after any committed
+        change to the timer that is still in the outbox.
         """
-        return await self._make_timers().trigger(name)
+        return await greenlet_spawn(self._core.trigger, self._make_timers(), name)
 
     async def pause(self) -> None:
         """Keep all workers from starting this set's timers until :meth:`resume` is called.

@@ -17,12 +17,13 @@ from sqlalchemy.pool import Pool
 from uring.client.argument_checks import check_number, check_text
 from uring.client.health import Health
 from uring.client.jobs.timers.records import Replace
+from uring.client.wrappers import core_of
 from uring.integrations.sql.atomic_lock import fenced_lock
-from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.health import database_problems
-from uring.integrations.sql.item_backend import ITEM_OUTBOX, ItemBackend, for_items, item_set_name
+from uring.integrations.sql.item_backend import ITEM_OUTBOX, ItemBackend, item_set_name
 from uring.integrations.sql.outbox import Outbox, sets_by_digest, total_backlog
 from uring.integrations.sql.outbox_table import Backlog, Row
+from uring.integrations.sql.steering import before_cancel_many, before_trigger
 from uring.integrations.sql.table_access import Access, database_identity, table_access
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
@@ -111,11 +112,19 @@ class Core:
         self.change(timers.name, session, rows, partial(timers.cancel, name))
 
     def cancel_many(self, timers: Any, prefix: str, concurrency_key: str | None) -> int:
-        self.outbox.flush_set(timers.name, prefix)
+        outbox = self.outbox
+        cancelled = before_cancel_many(timers, prefix, concurrency_key, outbox, outbox.access())
         count: int = self.backend.wait(timers.cancel_many(prefix, concurrency_key=concurrency_key))
-        return count
+        return cancelled + count
+
+    def trigger(self, timers: Any, name: str) -> bool:
+        before_trigger(timers, name, self.outbox, self.outbox.access())
+        exists: bool = self.backend.wait(timers.trigger(name))
+        return exists
 
     def health(self) -> Health:
+        # The queries run in another thread, which cannot see the caller's application.
+        self.backend.flask.remember()
         problems = database_problems(self.backend, self.outboxes, self._health_calls.call)
         return Health([*self.client.health().problems, *problems])
 
@@ -123,7 +132,8 @@ class Core:
         with self.backend.connect() as connection:
             tables = [connection.fence_table, connection.outbox_table]
             if self.item_outbox in self.outboxes:
-                tables.append(for_items(connection).outbox_table)
+                self.item_outbox.backend.choose_outbox_table(connection)
+                tables.append(connection.outbox_table)
             for table in tables:
                 # Accept a read-only database.  It is usually in the middle of a failover, and the
                 # worker can wait for that to finish.
@@ -134,16 +144,13 @@ class Core:
         self, set_name: str, session: Any, rows: Sequence[Row], directly: Callable[[], Any]
     ) -> None:
         """Write ``rows`` to the outbox in ``session``.  Without a session, call ``directly()``."""
-        is_of_items = item_set_name(set_name) is not None
-        outbox = self.item_outbox if is_of_items else self.outbox
+        outbox = self.outbox if item_set_name(set_name) is None else self.item_outbox
         if session is None:
             outbox.supersede(set_name, rows, outbox.access())
             self.backend.wait(directly())
             return
         session = self.backend.unwrap(session)
         connection = self._outbox_connection(session)
-        if is_of_items:
-            for_items(connection)
         if not outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
         hook = CommitHooks.add(session, outbox, _RelayHook(outbox))

@@ -8,12 +8,10 @@ from functools import partial
 from typing import Any
 
 from attrs import define, field, frozen
-from sqlalchemy import event
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import Session
 
+from uring.client.wrappers import core_of
 from uring.errors import NotFound
-from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
 from uring.integrations.sql.item_service import (
@@ -25,7 +23,12 @@ from uring.integrations.sql.owned_items import LocalItem, fenced_transaction
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
 from uring.integrations.sqlalchemy.jobs import STORED
-from uring.integrations.sqlalchemy.scopes import as_scoped_session
+from uring.integrations.sqlalchemy.scopes import as_scoped_session, refusing_commit
+
+_EARLY_COMMIT = (
+    "do not commit the session of an item's transaction, which is committed at the end of the "
+    "block; use session.flush(), or open another transaction after the block"
+)
 
 
 @frozen
@@ -104,28 +107,16 @@ class Items:
             connection = SessionConnection(session, backend.schema, is_of_job=True)
             with fenced_transaction(backend, connection, item):
                 fenced = session.get_transaction()
-                event.listen(session, "before_commit", _refuse_commit)
-                try:
-                    with as_scoped_session(backend.given_sessions, given, session):
-                        yield given
-                finally:
-                    event.remove(session, "before_commit", _refuse_commit)
+                # A commit would unlock the item's row in the fence table, so the rest of the block
+                # could write after another worker has taken over the item.
+                with (
+                    refusing_commit(session, _EARLY_COMMIT),
+                    as_scoped_session(backend.given_sessions, given, session),
+                ):
+                    yield given
                 if session.get_transaction() is not fenced:
                     raise InvalidRequestError(
                         "the block has rolled back the item's transaction, so nothing is "
                         "committed; to recover from a database error, use session.begin_nested()"
                     )
                 session.flush()
-
-
-def _refuse_commit(session: Session) -> None:
-    """Raise if the block commits the item's transaction early.
-
-    The commit would unlock the item's row in the fence table, so the rest of the block could write
-    after another worker has taken over the item.
-    """
-    if not session.in_nested_transaction():
-        raise InvalidRequestError(
-            "do not commit the session of an item's transaction, which is committed at the end of "
-            "the block; use session.flush(), or open another transaction after the block"
-        )

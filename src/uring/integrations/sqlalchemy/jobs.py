@@ -10,14 +10,12 @@ from functools import partial
 from typing import Any, TypeVar
 
 from attrs import define, field, frozen
-from sqlalchemy import event
-from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session
 
 from uring.client.argument_checks import check_flag
+from uring.client.wrappers import core_of
 from uring.errors import NotFound
 from uring.integrations.sql.atomic_jobs import AtomicJob
-from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.job_options import (
     HandlerOptions,
     ScheduleOptions,
@@ -32,10 +30,14 @@ from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_s
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
-from uring.integrations.sqlalchemy.scopes import as_scoped_session
+from uring.integrations.sqlalchemy.scopes import as_scoped_session, refusing_commit
 
 F = TypeVar("F", bound=Callable[..., Any])
 STORED: Any = object()
+_EARLY_COMMIT = (
+    "a job must not commit its session, which is committed when the job returns; use "
+    "session.flush() or session.begin_nested()"
+)
 
 
 @frozen
@@ -163,23 +165,11 @@ class Jobs:
 
     def _call_in_session(self, job: Job, run: Any, given: Any, session: Session) -> object:
         backend = self.core.backend
-        event.listen(session, "before_commit", _refuse_commit)
-        try:
-            with as_scoped_session(backend.given_sessions, given, session):
-                end_preparation(run)
-                return backend.finish_job(job.function(run, given))
-        finally:
-            event.remove(session, "before_commit", _refuse_commit)
-
-
-def _refuse_commit(session: Session) -> None:
-    """Raise if a job commits its own session.
-
-    The commit would record the run as done, so if the job failed afterwards, its retry would be
-    skipped.
-    """
-    if not session.in_nested_transaction():
-        raise InvalidRequestError(
-            "a job must not commit its session, which is committed when the job returns; use "
-            "session.flush() or session.begin_nested()"
-        )
+        # A commit would record the run as done, so if the job failed afterwards, its retry would be
+        # skipped.
+        with (
+            refusing_commit(session, _EARLY_COMMIT),
+            as_scoped_session(backend.given_sessions, given, session),
+        ):
+            end_preparation(run)
+            return backend.finish_job(job.function(run, given))

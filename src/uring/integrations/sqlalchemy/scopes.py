@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, cast
 
+from sqlalchemy import event
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session
 
@@ -38,6 +39,21 @@ class FlaskApplication:
             return nullcontext()
         context: AbstractContextManager[object] = self._application.app_context()
         return context
+
+
+@contextmanager
+def refusing_commit(session: Session, message: str) -> Iterator[None]:
+    """Raise InvalidRequestError with ``message`` if the block commits more than a savepoint."""
+
+    def refuse(session: Session) -> None:
+        if not session.in_nested_transaction():
+            raise InvalidRequestError(message)
+
+    event.listen(session, "before_commit", refuse)
+    try:
+        yield
+    finally:
+        event.remove(session, "before_commit", refuse)
 
 
 @contextmanager

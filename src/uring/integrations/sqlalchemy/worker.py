@@ -6,8 +6,8 @@ from functools import partial
 
 from uring.client.health import worker_health
 from uring.client.jobs.lifecycle import Service, Waiter
+from uring.client.wrappers import core_of
 from uring.integrations.health_port import serving_probes
-from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.database_errors import is_outage
 from uring.integrations.sqlalchemy.items import Items
 from uring.integrations.sqlalchemy.jobs import Jobs

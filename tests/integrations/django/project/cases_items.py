@@ -1,12 +1,13 @@
 """Items that commit with a transaction, and their handlers."""
 
+from contextlib import suppress
 from dataclasses import dataclass
 from queue import SimpleQueue
 from unittest import mock
 from uuid import UUID
 
 from django.core.management import call_command
-from django.db import transaction
+from django.db import IntegrityError, transaction
 from django.test import TestCase, override_settings
 
 from tests.integrations.django.project.cases_outbox import (
@@ -25,6 +26,7 @@ from uring.integrations.django import assignments, backlog, client, start_relay
 from uring.integrations.django.assignment_sets import ItemHandler
 from uring.integrations.django.models import ItemOutbox, Outbox
 from uring.integrations.django.testing import UringMixin
+from uring.integrations.sql.owned_items import LocalItem
 
 
 @dataclass
@@ -115,6 +117,17 @@ class ChangeTests(OutboxTestCase):
             write(old, "late")
         self.assertEqual(effects(), ["old", "new"])
         self.assertEqual(accounts.owner("a").token, new.token)
+
+    def test_block_that_catches_a_database_error_raises(self):
+        def charge(account):
+            with account.transaction():
+                effect = Effect.objects.create(text="charged")
+                with suppress(IntegrityError):
+                    Effect.objects.create(pk=effect.pk)
+
+        with self.assertRaises(transaction.TransactionManagementError):
+            ItemHandler(accounts, charge, {}).call(LocalItem("a", None))
+        self.assertEqual(effects(), [])
 
 
 class HelperTests(UringMixin, TestCase):

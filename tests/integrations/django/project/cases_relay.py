@@ -26,6 +26,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
     def setUp(self):
         super().setUp()
         self.enterContext(mock.patch.dict(django_outbox._has_outbox, clear=True))
+        self.enterContext(mock.patch.object(django_outbox, "_timer_databases", set()))
         self.enterContext(mock.patch.object(outbox_sweeper, "SWEEP_SECONDS", 0.05))
         self.enterContext(mock.patch.object(outbox_problems, "GRACE_SECONDS", 0))
 

@@ -1,4 +1,4 @@
-"""``cancel_many``, which takes effect immediately."""
+"""``cancel_many`` and ``trigger``, which take effect immediately."""
 
 from contextlib import suppress
 
@@ -6,6 +6,7 @@ from django.db import transaction
 
 from tests.integrations.django.project import cases_outbox
 from tests.integrations.django.project.jobs import reminders
+from tests.integrations.sqlalchemy.outbox_support import full_cluster
 
 
 class CancelManyTests(cases_outbox.OutboxTestCase):
@@ -23,3 +24,19 @@ class CancelManyTests(cases_outbox.OutboxTestCase):
             self.assertEqual(reminders.cancel_many(prefix="a/", concurrency_key="y"), 0)
             raise KeyError
         self.assertEqual(cases_outbox.stored(), {"a/old": None})
+
+    def test_full_cluster_cancels_the_timers_that_it_has_refused(self):
+        with cases_outbox.not_relayed():
+            reminders.set_many({"a/1": {"after": 60}, "b": {"after": 60}})
+        with full_cluster():
+            self.assertEqual(reminders.cancel_many(prefix="a/"), 1)
+        cases_outbox.relay()
+        self.assertEqual(cases_outbox.stored(), {"b": None})
+
+
+class TriggerTests(cases_outbox.OutboxTestCase):
+    def test_committed_timer_in_the_outbox_is_triggered(self):
+        with cases_outbox.not_relayed():
+            reminders.set("a", after=3600)
+        with transaction.atomic():
+            self.assertTrue(reminders.trigger("a"))

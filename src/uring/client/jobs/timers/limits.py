@@ -10,6 +10,7 @@ from attrs import frozen
 from uring.client.argument_checks import check_number
 from uring.client.errors import InvalidType
 from uring.client.rate_limits.rate_limit import RateLimit
+from uring.client.wrappers import core_of
 from uring.utils.runtime.base import Runtime
 
 CONCURRENCY_MAX = 1000
@@ -40,7 +41,7 @@ def check_rate_limit(runtime: Runtime, requirement: str, value: Any) -> RateLimi
 
     If ``value`` is invalid, the message of the TypeError starts with ``requirement``.
     """
-    limit = getattr(value, "_core", value)
+    limit = core_of(value)
     if limit is None:
         return None
     if not isinstance(limit, RateLimit):

@@ -14,6 +14,7 @@ from django.db import OperationalError, connections
 
 from uring.client.health import worker_health
 from uring.client.sync import Schedule, Timers
+from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.integrations.django.assignment_sets import item_handlers
 from uring.integrations.django.health_check import health
@@ -22,7 +23,6 @@ from uring.integrations.django.models import Fence, ItemOutbox
 from uring.integrations.django.outbox import outbox_databases, start_relay
 from uring.integrations.django.registry import add_job_hooks, jobs
 from uring.integrations.health_port import LOOPBACK, serving_probes
-from uring.integrations.sql.backend import core_of
 from uring.integrations.sql.database_errors import is_outage
 from uring.integrations.sql.item_service import ItemService
 
