@@ -7,7 +7,7 @@ from uring.core.diagnosis.diagnose import CLOCK_SECONDS
 from uring.core.diagnosis.findings import Kind
 from uring.core.diagnosis.partitions_and_rings import STOP_SECONDS
 from uring.core.partitions.views import BEGIN_BY_LOAD_SECONDS, BEGIN_SECONDS
-from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
+from uring.core.recipes.retry_and_crash_rules import HANGING_SECONDS, SUSPECT_CRASHES
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.utils.inputs.certificate_renewal import EXPIRY_WARNING_DAYS
 
@@ -140,8 +140,9 @@ _FINDINGS = {
         "prevents further attempts.",
     ),
     Kind.HANGING_JOB: (
-        "The last run exceeded its `time_limit`, or a recurring timer is still running when its "
-        "next run is due.",
+        "The last run exceeded its `time_limit`, a recurring timer is still running when its next "
+        f"run is due, or a job without `time_limit` has run for {HANGING_SECONDS} s while limited "
+        "timers are overdue.",
         "Find out where the job is stuck. To stop a hung thread, you must kill its process.",
     ),
     Kind.OVERDUE: (

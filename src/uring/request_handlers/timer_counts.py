@@ -20,7 +20,11 @@ from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.records import CLIENT, KeyValue
-from uring.core.recipes.retry_and_crash_rules import INTERRUPTED, SUSPECT_CRASHES, TIMED_OUT
+from uring.core.recipes.retry_and_crash_rules import (
+    INTERRUPTED,
+    SUSPECT_CRASHES,
+    TIMED_OUT,
+)
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.core.recipes.timer_history import History
 from uring.core.recipes.timer_status import is_late
@@ -30,12 +34,12 @@ from uring.core.recipes.timers import (
     Failure,
     Keys,
     Pause,
-    Record,
     WorkerInfo,
     ignoring_pause,
 )
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
+from uring.request_handlers.hanging_timers import delaying_next_run, without_time_limit
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
 from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.request_handlers.timer_sets import similar_set
@@ -107,7 +111,9 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     is_used = any(it.lease for it in workers.items) or any(map(History.of, past.items))
     if not (next_times or running or any(problems.values()) or is_used or limits.is_paused):
         raise NotFound(f"there are no timers {name!r}, and no workers for them")
-    problems["hanging"] |= await _blocking(engine, keys, running[:EXAMPLES_MAX], now, is_stale)
+    problems["hanging"] |= await delaying_next_run(
+        engine, keys, running[:EXAMPLES_MAX], now, is_stale
+    )
     stranded = [] if limits.is_paused else interrupted
     limited = behind.count if limits.limits_unkeyed else 0
     unlimited = stranded if limits.limits_unkeyed else [*unkeyed, *stranded]
@@ -119,6 +125,8 @@ async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     )
     late_interrupted = sum(is_late(start, now) for start, _ in stranded)
     held_back = limited + keyed.limited
+    if held_back and not limits.is_paused and is_late(min(next_times, default=now), now):
+        problems["hanging"] |= without_time_limit(keys, running[:EXAMPLES_MAX], workers, now)
     return {
         "name": name,
         "workers": workers.count,
@@ -246,25 +254,3 @@ def _failures(keys: Keys, failed: RangeResult) -> tuple[dict[str, dict[str, str]
         elif failure.error != INTERRUPTED:
             problems["failed"][name] = failure.error
     return problems, states
-
-
-async def _blocking(
-    engine: Engine, keys: Keys, running: Sequence[tuple[ClaimInfo, str]], now: int, is_stale: bool
-) -> dict[str, str]:
-    """Find recurring timers that have been running so long that their next run is late.
-
-    Return a dictionary that maps each such timer's name to a description of the problem.
-    """
-    blocking = {}
-    for claim, name in running:
-        if not is_late(claim.started, now):
-            break
-        (found,) = await read(engine, Range(CLIENT + (keys.timer + name).encode()), stale=is_stale)
-        record = Record.decode(found.items[0].value) if found.items else None
-        if record is None or not record.is_recurring:
-            continue
-        with suppress(ValueError):  # Skip the timer if this machine does not know its time zone.
-            if is_late(record.timetable.after(claim.started), now):
-                seconds = (now - claim.started) // 1000
-                blocking[name] = f"it has been running for {seconds} s in {claim.process}"
-    return blocking

@@ -4,8 +4,10 @@ from twisted.logger import capturedLogs
 
 from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
+from tests.client.jobs.test_timers import KEYS
 from uring.client.jobs.timers import hanging_jobs
 from uring.core.recipes.problems import PREFIX
+from uring.core.recipes.timers import WorkerInfo
 
 
 class HangingJobTests(KeyedTestCase):
@@ -49,6 +51,13 @@ class HangingJobTests(KeyedTestCase):
         self.fill("x", 2)
         worker = self.worker(per_key=1, concurrency=1, time_limit=3600)
         self.assertEqual((self.problems_after(35, worker), self.names()), ([], ["x/0000"]))
+
+    def test_worker_tells_the_nodes_whether_its_job_may_hang(self):
+        self.worker()
+        self.worker(time_limit=60)
+        self.clock.run_for(1)
+        workers = self.done(self.admin.client.page(KEYS.worker, None, 10)).items
+        self.assertCountEqual([WorkerInfo.of(each).may_hang for each in workers], [True, False])
 
     def test_pause_ends_the_report(self):
         self.fill("x", 2)

@@ -6,7 +6,7 @@ from uring.core.diagnosis.jobs import check_timers
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.keyed_timers import SlotInfo
-from uring.core.recipes.timers import WorkerInfo
+from uring.core.recipes.timers import ClaimInfo, WorkerInfo
 from uring.request_handlers import keyed_timer_counts
 
 
@@ -15,6 +15,7 @@ class KeyedTestCase(TimerRoutesTestCase):
         (lease,) = await write(self.engine, Grant(60_000))
         keys = {KEYS.worker_key(lease.id): WorkerInfo("", runs_keyed=runs_keyed, **limits).encode()}
         await self.store(keys | ({KEYS.full_key(lease.id): ""} if is_full else {}), lease.id)
+        return lease.id
 
     async def fill(self, key, *dues):
         for number, due in enumerate(dues):
@@ -85,6 +86,21 @@ class CountTests(KeyedTestCase):
         await self.worker(is_full=False, has_rate_limit=True)
         await self.assert_counts(limited=4, late=0, overdue=0)
         self.assertEqual(await self.findings(), [])
+
+    async def test_long_run_without_a_time_limit_hangs_once_limited_timers_are_overdue(self):
+        """A worker with a blocked event loop keeps its lease, and seems to have spare capacity."""
+        for name, seconds, may_hang in (("long", 400, 1), ("short", 60, 1), ("bounded", 400, 0)):
+            lease = await self.worker(is_full=False, has_rate_limit=True, may_hang=bool(may_hang))
+            claim = ClaimInfo("id", lease, "host 1", at(-seconds))
+            await self.store(timer_keys("mail", name, -seconds, claim))
+        await self.fill("a", 600)
+        self.assertEqual(await self.findings(), [])
+        await self.fill("b", -60)
+        await self.assert_counts(limited=1, late=0, hanging=1)
+        (finding,) = await self.findings()
+        self.assertRegex(str(finding), "'long': it has been running .* without a time limit")
+        await self.store({KEYS.paused: ""})
+        await self.assert_counts(hanging=0)
 
     async def test_doctor_reports_that_the_workers_cannot_run_keyed_timers(self):
         await self.worker(is_full=False, runs_keyed=False)

@@ -36,6 +36,8 @@ ISOLATION_MS = 60_000
 """The maximum time for which an attempt that runs in isolation keeps other jobs from starting.  The
 time doubles with each further crash."""
 ISOLATION_MS_MAX = 3_600_000
+HANGING_SECONDS = 300
+"""How long a timer's job without a time limit may run before it is suspected of hanging."""
 
 INTERRUPTION = "interrupted: "
 """The prefix of the error message of an attempt that ended through no fault of the job."""

@@ -100,6 +100,8 @@ class WorkerInfo(Stored, frozen=True):
     runs_keyed: bool = False
     """Whether the worker runs timers that have a concurrency key; workers before 0.6 do not."""
     obeys_pause: bool = False
+    may_hang: bool = False
+    """Whether the worker's job has no time limit.  Releases before 0.6 do not store this field."""
 
 
 def ignoring_pause(workers: Iterable[WorkerKey]) -> list[str]:

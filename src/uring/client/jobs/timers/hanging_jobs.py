@@ -9,8 +9,8 @@ from __future__ import annotations
 from uring.client.jobs.run import Run
 from uring.client.jobs.timers.state import WorkerState
 from uring.client.problems import Problem
+from uring.core.recipes.retry_and_crash_rules import HANGING_SECONDS
 
-HANGING_SECONDS = 300
 CHECK_SECONDS = 10.0
 
 

@@ -281,6 +281,7 @@ class TimerWorker(JobSession):
             has_rate_limit,
             runs_keyed=True,
             obeys_pause=True,
+            may_hang=self._job.options.time_limit is None,
         ).encode()
 
     def _on_registered(self) -> None:

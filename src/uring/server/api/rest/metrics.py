@@ -62,7 +62,7 @@ _TIMERS = {
     "longest_run": ("timers_longest_run_seconds", "Age of the oldest running job"),
     "failed": ("timers_failed", "Timers whose last attempt failed"),
     "crashing": ("timers_crashing", "Timers whose job has crashed several times in a row"),
-    "hanging": ("timers_hanging", "Timers that have timed out or are delaying their next run"),
+    "hanging": ("timers_hanging", "Timers that have timed out or are delaying other runs"),
     "workers": ("timers_workers", "Workers running a timer set"),
     "paused": ("timers_paused", "Whether a timer set is paused"),
 }
