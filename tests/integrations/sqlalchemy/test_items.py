@@ -204,6 +204,12 @@ class SqliteChangeTests(ItemTestCase):
         self.accounts.run_handler("b", data=2)
         self.assertEqual(self.effects(), ["a 1", "b 2"])
 
+    def test_run_handler_refuses_stored_data_that_does_not_fit(self):
+        plans = self.database.assignments("plans", data_type=Plan)
+        plans.handler(lambda plan: None)
+        self.client.assignments("plans").add("a", {"seconds": "many"})
+        self.assertRaisesRegex(TypeError, "seconds", plans.run_handler, "a")
+
 
 @slow
 class PostgresChangeTests(SqliteChangeTests):

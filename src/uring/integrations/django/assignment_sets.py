@@ -12,7 +12,6 @@ from attrs import frozen
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.values import Data
-from uring.client.wrappers import core_of
 from uring.errors import NotFound
 from uring.integrations.django.backend import (
     DjangoBackend,
@@ -32,7 +31,7 @@ from uring.integrations.sql.item_service import (
     ItemService,
     check_item_handler,
 )
-from uring.integrations.sql.owned_items import BaseOwnedItem, LocalItem, fenced_transaction
+from uring.integrations.sql.owned_items import BaseOwnedItem, fenced_transaction, local_item
 
 if TYPE_CHECKING:
     from uring.client.assignments.assignments import AssignmentInfo
@@ -150,8 +149,7 @@ class AssignmentSet(Generic[Data]):
         if handler is None:
             raise ValueError(f"the items {self.name!r} have no handler")
         if data is not _STORED:
-            data_type = core_of(self._assignments())._data_type
-            data = data_type.from_json(data_type.to_json(self._for_client(data)))
+            data = self._for_client(data)
         elif (found := self.get(name)) is not None:
             data = found.data
         else:
@@ -159,7 +157,7 @@ class AssignmentSet(Generic[Data]):
                 f"the item {name!r} does not exist, or still waits for a commit; call "
                 "apply_timer_changes() first, or pass data="
             )
-        return handler.call(LocalItem(name, data))
+        return handler.call(local_item(self._assignments(), name, data))
 
 
 def assignments(

@@ -12,6 +12,7 @@ from attrs import define, frozen
 
 from uring.client.problems import Problem
 from uring.client.values import Data
+from uring.client.wrappers import core_of
 from uring.integrations.sql.backend import Backend, Connection, driver_codes
 from uring.integrations.sql.fence_table import Fences, atomic_while_held, require_held
 
@@ -69,6 +70,12 @@ class LocalItem:
     def wait_lost(self, timeout: float | timedelta | None = None) -> bool:
         self.is_held = False
         return True
+
+
+def local_item(assignments: Any, name: str, data: Any) -> LocalItem:
+    """Return an item with ``data`` as a worker would read it, or raise if it has the wrong type."""
+    data_type = core_of(assignments)._data_type
+    return LocalItem(name, data_type.from_json(data_type.to_json(data)))
 
 
 @contextmanager

@@ -10,7 +10,6 @@ from typing import Any
 from attrs import define, field, frozen
 from sqlalchemy.exc import InvalidRequestError
 
-from uring.client.wrappers import core_of
 from uring.errors import NotFound
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
@@ -19,7 +18,7 @@ from uring.integrations.sql.item_service import (
     ItemService,
     check_item_handler,
 )
-from uring.integrations.sql.owned_items import LocalItem, fenced_transaction
+from uring.integrations.sql.owned_items import fenced_transaction, local_item
 from uring.integrations.sqlalchemy.backend import SessionConnection
 from uring.integrations.sqlalchemy.core import Core
 from uring.integrations.sqlalchemy.jobs import STORED
@@ -87,15 +86,13 @@ class Items:
         handler = self.handlers.get(assignments.name)
         if handler is None:
             raise ValueError(f"the items {assignments.name!r} have no handler")
-        if data is not STORED:
-            data_type = core_of(assignments)._data_type
-            data = data_type.from_json(data_type.to_json(data))
-            return self._call(handler, LocalItem(name, data))
-        self.core.item_outbox.flush([row.digest for row in rows_to_remove(assignments, name)])
-        found = self.core.backend.wait(assignments.get(name))
-        if found is None:
-            raise NotFound(f"the item {name!r} does not exist; commit it first, or pass data=")
-        return self._call(handler, LocalItem(name, found.data))
+        if data is STORED:
+            self.core.item_outbox.flush([row.digest for row in rows_to_remove(assignments, name)])
+            found = self.core.backend.wait(assignments.get(name))
+            if found is None:
+                raise NotFound(f"the item {name!r} does not exist; commit it first, or pass data=")
+            data = found.data
+        return self._call(handler, local_item(assignments, name, data))
 
     def _call(self, handler: Handler, item: Any) -> Any:
         return self.core.backend.call_without_session(handler.function, self.present(item, self))

@@ -139,3 +139,7 @@ class HelperTests(UringMixin, TestCase):
         plans.run_handler("b", data=Plan(60))
         self.assertEqual(effects(), ["a 3600", "b 60"])
         self.assertRaises(TypeError, plans.add, "c", data=7)
+
+    def test_run_handler_refuses_stored_data_that_does_not_fit(self):
+        client.assignments("plans").add("a", {"seconds": "many"})
+        self.assertRaisesRegex(TypeError, "seconds", plans.run_handler, "a")
