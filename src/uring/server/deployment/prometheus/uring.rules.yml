@@ -119,7 +119,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} timers of the set {{ $labels.name }} have exceeded their time limit or are blocking their next runs"
+          summary: "{{ $value }} timers of the set {{ $labels.name }} have exceeded their time limit or are blocking other runs"
       - alert: UringTimersFail
         expr: max by (job, name) (uring_timers_failed > uring_timers_crashing + uring_timers_hanging)
         for: 1m
