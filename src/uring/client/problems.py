@@ -32,9 +32,14 @@ class Problem:
     :param subject: A noun phrase, such as "the outbox of the database 'default'".
     :param grace: The problem is ignored unless it is reported again after this many seconds, so
         that a single failed attempt does not fail a readiness probe.
+    :param fails_health: If False, only the log and the doctor show the problem.  Use this for a
+        suspicion, because a liveness probe kills the process if ``health()`` fails.
     """
 
-    def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
+    def __init__(
+        self, context: Context, subject: str, grace: float = 0.0, *, fails_health: bool = True
+    ) -> None:
+        self.fails_health = fails_health
         self._context = context
         self._subject = subject
         self._grace = grace
@@ -98,7 +103,7 @@ class LapsingProblem:
 
 def reported_problems(state: LoopState) -> list[str]:
     board = state.shared(_Board).get(None)
-    return [f"{each.subject} {each.text}" for each in board.reports] if board else []
+    return [f"{each.subject} {each.text}" for each in board.failures] if board else []
 
 
 class _Board:
@@ -120,6 +125,11 @@ class _Board:
     @property
     def reports(self) -> list[Report]:
         return list(dict.fromkeys(list(self._reports.values())))
+
+    @property
+    def failures(self) -> list[Report]:
+        """The reports that make ``health()`` fail."""
+        return [report for problem, report in list(self._reports.items()) if problem.fails_health]
 
     def change(self, problem: Problem, report: Report | None) -> None:
         if self._reports.get(problem) == report:

@@ -6,7 +6,7 @@ from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
 from uring.client.jobs.timers import hanging_jobs
-from uring.core.recipes.problems import PREFIX
+from uring.core.recipes.problems import PREFIX, ProcessProblems
 from uring.core.recipes.timers import WorkerInfo
 
 
@@ -17,8 +17,11 @@ class HangingJobTests(KeyedTestCase):
         self.behaviour |= {"x/0000": SLEEP, "hangs": SLEEP}
 
     def problems_after(self, seconds, worker):
+        """Return what the doctor is told.  The job may only be slow, so no probe must fail."""
         self.clock.run_for(seconds)
-        return worker.client.health().problems
+        self.assertEqual(worker.client.health().problems, [])
+        items = self.done(self.admin.client.page(PREFIX, None, 10)).items
+        return [each.text for item in items for each in ProcessProblems.of(item).reports]
 
     def test_job_that_blocks_its_key_is_reported_until_no_timer_waits(self):
         self.fill("x", 2)
@@ -28,7 +31,6 @@ class HangingJobTests(KeyedTestCase):
             (problem,) = self.problems_after(20, worker)
         self.assertRegex(problem, "the timer 'x/0000' .* the key 'x' .* time_limit=")
         self.assertIn("'x/0000'", str([each.get("text") for each in events]))
-        self.assertEqual(len(self.keys(PREFIX)), 1)
         self.done(self.timers.cancel("x/0001"))
         self.assertEqual((self.problems_after(11, worker), self.keys(PREFIX)), ([], []))
 

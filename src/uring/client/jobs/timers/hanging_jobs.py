@@ -1,7 +1,8 @@
 """Reports a job without a time limit that has kept other timers from starting for a long time.
 
 A slow job looks the same as one that hangs.  Long runs are therefore a problem only if they fill a
-whole worker, or all slots of a concurrency key, while timers wait for them.
+whole worker, or all slots of a concurrency key, while timers wait for them.  Even then ``health()``
+does not fail, because a liveness probe would kill every attempt of a job that is only slow.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ class HangingJobs:
         self._state = state
         self._concurrency = concurrency
         self._runtime = state.context.runtime
-        self._problem = Problem(state.context, f"the job of the timers {state.name!r}")
+        self._problem = Problem(
+            state.context, f"the job of the timers {state.name!r}", fails_health=False
+        )
 
     async def run(self) -> None:
         """Check the running jobs regularly, until cancelled."""
