@@ -33,7 +33,8 @@ class Problem:
     :param grace: The problem is ignored unless it is reported again after this many seconds, so
         that a single failed attempt does not fail a readiness probe.
     :param fails_health: If False, only the log and the doctor show the problem.  Use this for a
-        suspicion, because a liveness probe kills the process if ``health()`` fails.
+        suspicion, or if a restart would not help, because a liveness probe kills the process if
+        ``health()`` fails.
     """
 
     def __init__(
@@ -83,9 +84,11 @@ class LapsingProblem:
     Its methods must be called in the event loop.
     """
 
-    def __init__(self, context: Context, subject: str, grace: float = 0.0) -> None:
+    def __init__(
+        self, context: Context, subject: str, grace: float = 0.0, *, fails_health: bool = True
+    ) -> None:
         self._runtime = context.runtime
-        self._problem = Problem(context, subject, grace)
+        self._problem = Problem(context, subject, grace, fails_health=fails_health)
         self._timer: Cancellable | None = None
 
     def report(self, text: str, next_try_in: float = 0.0, is_certain: bool = False) -> None:

@@ -28,13 +28,13 @@ from uring.client.errors import RETRY_SECONDS, InvalidValue
 from uring.client.jobs.lifecycle import LOOK_SECONDS
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.backlog import Backlog
-from uring.client.jobs.timers.due_queue import Due, ZoneCheck
+from uring.client.jobs.timers.due_queue import Due
+from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Item, Page, cursor_after
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
 from uring.core.recipes.due_times import TIME_MAX
 from uring.core.recipes.keyed_timers import PERIOD_MS, KeyedIndex, Position
-from uring.core.recipes.timers import Entry
 from uring.errors import UringError
 from uring.utils.runtime.base import Condition
 
@@ -78,7 +78,7 @@ class Backlogs:
         context: Context,
         session: JobSession,
         index: KeyedIndex,
-        zones: ZoneCheck,
+        unusable: UnusableTimers,
         on_change: Callable[[Backlog, bool], None],
         on_news: Callable[[], None],
     ) -> None:
@@ -89,7 +89,7 @@ class Backlogs:
         self._runtime = context.runtime
         self._session = session
         self._index = index
-        self._zones = zones
+        self._unusable = unusable
         self._on_change = on_change
         self._on_news = on_news
         self._revision = 0
@@ -177,6 +177,7 @@ class Backlogs:
         self.by_key.clear()
         self._touched.clear()
         self._unread.clear()
+        self._unusable.forget_index(self._index.due)
         self._scanned = 0
         self._cursor = None
         self._key_scan = None
@@ -262,12 +263,13 @@ class Backlogs:
                 return
             self._touch(concurrency_key).remove(key)
         if event.value is None:
+            self._unusable.forget(key)
             return
         if time >= self._horizon:
             self._scanned = min(self._scanned, time - time % PERIOD_MS)
         elif backlog is None or backlog.last is None or key <= backlog.last:
-            entry = Entry.decode(event.value)
-            if entry is not None and self._zones.allows(entry):
+            entry = self._unusable.read_entry(key, event.value, time, name)
+            if entry is not None:
                 backlog = self._touch(concurrency_key)
                 backlog.add(Due(key, event.revision, time, name, entry, concurrency_key))
                 backlog.shrink(KEY_PAGE)

@@ -15,15 +15,15 @@ from zlib import crc32
 from attrs import define, field
 
 from uring.client.errors import RETRY_SECONDS, InvalidValue, is_transient
+from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Page
 from uring.client.values import Value, from_json, key_from_json
 from uring.client.watches.watch import Change, watch
-from uring.core.recipes.due_times import is_known_zone
 from uring.core.recipes.retry_and_crash_rules import SUSPECT_CRASHES
 from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import Entry, Keys
 from uring.errors import UringError
-from uring.utils.runtime.base import Condition, Runtime
+from uring.utils.runtime.base import Condition
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -49,28 +49,6 @@ class Due(NamedTuple):
     concurrency_key: str | None = None
     slot: int = 0
     """The concurrency slot that the worker has chosen, if the timer has a concurrency key."""
-
-
-class ZoneCheck:
-    """Filters out timers whose time zone this process does not know, so other workers run them."""
-
-    def __init__(self, runtime: Runtime) -> None:
-        self._log = runtime.log
-        self._reported: set[str] = set()
-
-    def allows(self, entry: Entry) -> bool:
-        zone = entry.zone
-        if not zone or is_known_zone(zone):
-            return True
-        if zone not in self._reported:
-            self._reported.add(zone)
-            self._log.error(
-                "this worker leaves the timers in the time zone {zone!r} to other workers, "
-                "because it does not know the zone; upgrade the tzdata package and restart the "
-                "worker",
-                zone=zone,
-            )
-        return False
 
 
 def step_back_until(asked: int, now: int) -> int:
@@ -101,7 +79,7 @@ class DueQueue:
     """
 
     def __init__(
-        self, context: Context, keys: Keys, zones: ZoneCheck, on_news: Callable[[], None]
+        self, context: Context, keys: Keys, unusable: UnusableTimers, on_news: Callable[[], None]
     ) -> None:
         self.next_turn: int | None = None
         """After :meth:`take` has returned None, the time to call it again, if that is known."""
@@ -114,7 +92,7 @@ class DueQueue:
         """The cached index keys of timers that keep crashing.  Such timers start one at a time, so
         they do not count towards the cache size.  Otherwise, they could fill the cache and hide
         later timers."""
-        self._zones = zones
+        self._unusable = unusable
         self._last: str | None = ""
         """The index key up to which the cache is complete, or None if it has the whole index."""
         self._cursor: str | None = None
@@ -234,6 +212,7 @@ class DueQueue:
         """Keep the cache up to date until cancelled, or until a node rejects the watch."""
         while True:
             self._keep_until("")
+            self._unusable.forget_index(self._keys.due)
             start = await self._read() + 1
             reading = self._runtime.start(self._read_when_few())
             try:
@@ -296,7 +275,9 @@ class DueQueue:
     def _apply(self, change: Change) -> None:
         ((kind, body),) = change.event.items()
         if kind == "Delete":
-            self._remove(key_from_json(body["key"]))
+            key = key_from_json(body["key"])
+            self._remove(key)
+            self._unusable.forget(key)
         elif kind in ("Put", "Cas"):
             key = key_from_json(body["key"])
             if self._last is None or key <= self._last:
@@ -305,18 +286,16 @@ class DueQueue:
 
     def _add(self, key: str, value: Value, revision: int) -> None:
         known = self._known.get(key)
-        entry = Entry.decode(value)
         if known is not None:
             if known.revision >= revision:
                 return
             self._remove(key)
-        if entry is None or not self._zones.allows(entry):
-            return
         try:
             time, name = self._keys.parse_due(key)
         except InvalidValue:  # ignore a malformed key
             return
-        self._insert(Due(key, revision, time, name, entry))
+        if (entry := self._unusable.read_entry(key, value, time, name)) is not None:
+            self._insert(Due(key, revision, time, name, entry))
 
     def _insert(self, due: Due) -> None:
         self._known[due.key] = due

@@ -17,7 +17,8 @@ from zlib import crc32
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.backlog import Backlog
 from uring.client.jobs.timers.backlogs import Backlogs
-from uring.client.jobs.timers.due_queue import STAND_IN_MS, Due, ZoneCheck, step_back_until
+from uring.client.jobs.timers.due_queue import STAND_IN_MS, Due, step_back_until
+from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Item
 from uring.core.recipes.keyed_timers import KeyedIndex
 
@@ -47,14 +48,14 @@ class KeyedQueue:
         context: Context,
         session: JobSession,
         index: KeyedIndex,
-        zones: ZoneCheck,
+        unusable: UnusableTimers,
         per_key: int | None,
         is_blocked: Callable[[str], bool],
         on_news: Callable[[], None],
     ) -> None:
         self.next_turn: int | None = None
         """After :meth:`take` has returned None, the time to call it again, if that is known."""
-        self.backlogs = Backlogs(context, session, index, zones, self._on_change, on_news)
+        self.backlogs = Backlogs(context, session, index, unusable, self._on_change, on_news)
         self._clock = session.clock
         self._per_key = per_key or math.inf
         self._is_blocked = is_blocked

@@ -80,6 +80,7 @@ class Release(Step):
         # able to run it.
         if self.record is None and self._timer is not None:
             state.log_error(name, "cannot run: this release cannot read its record")
+            state.unusable.note_unreadable_record(name, RETRY_MS / 1000)
             later = state.session.clock.now_ms() + RETRY_MS
             changes[keys.due_key(name, later)] = Entry(self._info.id).encode()
         else:

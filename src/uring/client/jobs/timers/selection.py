@@ -10,11 +10,12 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING
 
 from uring.client.jobs.session import JobSession
-from uring.client.jobs.timers.due_queue import Due, DueQueue, ZoneCheck
+from uring.client.jobs.timers.due_queue import Due, DueQueue
 from uring.client.jobs.timers.grants import Grants
 from uring.client.jobs.timers.keyed_queue import KeyedQueue
 from uring.client.jobs.timers.limit_lookup import LimitLookup
 from uring.client.jobs.timers.limits import Limits
+from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Item
 from uring.core.recipes.timers import Keys
 from uring.utils.runtime.thread_pool import InThread
@@ -35,18 +36,18 @@ class Selection:
         session: JobSession,
         name: str,
         limits: Limits,
+        unusable: UnusableTimers,
         in_thread: InThread,
         on_news: Callable[[], None],
     ) -> None:
         keys = Keys(name)
-        zones = ZoneCheck(context.runtime)
         self.on_news = on_news
         self.next_turn: int | None = None
         """After :meth:`take` has returned None, the time to call it again, if that is known."""
         self._clock = session.clock
-        self._plain = DueQueue(context, keys, zones, on_news)
+        self._plain = DueQueue(context, keys, unusable, on_news)
         self._keyed = KeyedQueue(
-            context, session, keys.keyed, zones, limits.per_key, self._is_blocked, on_news
+            context, session, keys.keyed, unusable, limits.per_key, self._is_blocked, on_news
         )
         self._queues: list[DueQueue | KeyedQueue] = [self._keyed, self._plain]
         self._grants: Grants | None = None

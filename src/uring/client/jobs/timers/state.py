@@ -13,6 +13,7 @@ from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.exchange import Exchange
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
+from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.core.recipes.timers import Keys
 from uring.utils.runtime.thread_pool import ReusedThreads
 
@@ -32,6 +33,7 @@ class WorkerState:
     threads: ReusedThreads
     data_type: DataType
     pause: PauseFollower
+    unusable: UnusableTimers
     keep: int | None = None
     """How many milliseconds timer history is kept, or None until the set's options are read."""
     has_added_history: bool = False

@@ -32,6 +32,7 @@ from uring.client.jobs.timers.orphans import OrphanRecovery
 from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.state import WorkerState
+from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.timer_history import keep_of
@@ -67,7 +68,10 @@ class TimerWorker(JobSession):
         self._numbers = count(1)
         self._exchange = Exchange(self, self._note_news)
         threads = ReusedThreads(self.runtime._run_in_thread)
-        self._selection = Selection(context, self, name, limits, threads.run, self._note_news)
+        self._unusable = UnusableTimers(context, self.clock, name)
+        self._selection = Selection(
+            context, self, name, limits, self._unusable, threads.run, self._note_news
+        )
         self._pause = PauseFollower(context, keys, self._note_news)
         self._shared = WorkerState(
             context,
@@ -80,6 +84,7 @@ class TimerWorker(JobSession):
             threads,
             data_type,
             self._pause,
+            self._unusable,
         )
         self._orphans = OrphanRecovery(self._shared)
         self._cleanup = HistoryCleanup(self._shared)
@@ -104,6 +109,7 @@ class TimerWorker(JobSession):
             self._orphans.run(),
             self._cleanup.run(),
             self._hanging_jobs.run(),
+            self._unusable.run(),
             self._run_loop(),
         )
         try:
@@ -302,5 +308,6 @@ class TimerWorker(JobSession):
     def _on_closed(self) -> None:
         super()._on_closed()
         self._hanging_jobs.close()
+        self._unusable.close()
         self._exchange.abandon()
         self._note_news()
