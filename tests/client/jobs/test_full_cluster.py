@@ -55,6 +55,20 @@ class FullClusterTests(TimersTestCase):
         self.assertEqual(len(self.starts), 1)
         self.assertTrue(worker.client.health() and late.client.health())
 
+    def test_stopping_worker_finishes_its_job_although_a_claim_is_refused(self):
+        worker = self.process()
+        timers = worker.client.timers("set", ttl=2)
+        timers.start(self.job(worker, seconds=10))
+        self.set("a", after=0)
+        self.set("b", after=2)
+        self.clock.run_for(1)
+        self.engine.is_full = True
+        self.clock.run_for(2)
+        timers.stop()
+        self.clock.run_for(15)
+        self.assertEqual([each.name for each in self.done(self.timers.list())], ["b"])
+        self.assertEqual(self.keys(KEYS.worker), [])
+
     def test_schedule_reports_that_it_cannot_start_runs(self):
         worker = self.process()
         worker.client.schedule("job", every=2).start(self.job(worker))

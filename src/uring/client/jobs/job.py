@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -58,6 +59,12 @@ class Job:
     def running(self) -> list[Run]:
         """Return the runs whose job has not ended."""
         return [run for run in self.runs if run._execution and not run._execution.has_ended]
+
+    def has_held_call(self) -> bool:
+        """Return whether the function is running for an attempt that may continue."""
+        return any(
+            run.is_held and run._execution and run._execution.began < math.inf for run in self.runs
+        )
 
     def lose_runs(self, reason: str) -> None:
         for run in self.running():

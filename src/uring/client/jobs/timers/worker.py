@@ -220,16 +220,14 @@ class TimerWorker(JobSession):
     def _give_up_if_overdue(self) -> None:
         """During shutdown, give up the lease if requests have been failing for a whole TTL.
 
-        Other workers can then recover this worker's claims.
+        Other workers can then recover this worker's claims.  The TTL counts from the end of the
+        last job, because a full cluster refuses some steps but still renews the lease.
         """
-        since = self._exchange.failing_since
-        if all(step is self._full_marker for step in self._exchange.pending) and self._job.runs:
-            return  # only the optional full marker is failing, so let the running jobs finish
-        if (
-            self._job.is_stopping
-            and since is not None
-            and self.runtime.seconds() > since + self.ttl
-        ):
+        if not self._job.is_stopping or (since := self._exchange.failing_since) is None:
+            return
+        if self._job.has_held_call():
+            self._exchange.failing_since = None
+        elif self.runtime.seconds() > since + self.ttl:
             self.lose_lease("its runs could not be handed over")
             self._exchange.abandon()
             self._note_news()
