@@ -136,6 +136,29 @@ class HostTests(HostTestCase):
             timers.run(signal_own_thread)
         """)
 
+    async def test_job_is_postponed_while_no_thread_can_start(self):
+        await self.check("""
+            import logging, threading, traceback
+            from uring.client.sync import Client
+            logging.disable()
+            client = Client(address, timeout=60)
+            timers = client.timers("threadless")
+            timers.set("now", after=0)
+            start = threading.Thread.start
+            refusals = [RuntimeError("can't start new thread")] * 2
+            def refuse(thread):
+                is_for_job = any(it.name == "_start_thread" for it in traceback.extract_stack())
+                if refusals and is_for_job:
+                    raise refusals.pop()
+                start(thread)
+            threading.Thread.start = refuse
+            attempts = []
+            timers.start(lambda run: attempts.append(run.attempt))
+            while (timer := timers.get("now")) and not timer.failed:
+                time.sleep(0.05)
+            assert (timer, attempts, refusals) == (None, [1], []), timer
+        """)
+
     async def test_interrupted(self):
         """Ctrl-C ends the wait for a lock, and leaves no key."""
         await self.check("""

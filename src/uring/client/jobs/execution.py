@@ -84,6 +84,7 @@ class Execution:
         self._deadline = math.inf
         self._is_overdue = False
         self._is_calling = False
+        self._has_thread = False
         self._is_stuck = False
         self._is_failure_logged = False
         self._cancel_call: Callable[[], object] | None = None
@@ -151,7 +152,7 @@ class Execution:
         try:
             run._raise_loss()  # the run may have been lost since it was claimed, as in a shutdown
             if self._runtime.has_blocking_work:
-                await self._runtime.call_work(partial(self._call_in_thread, function), run)
+                await self._call_blocking(function)
             else:
                 granted_limits.set(self._granted_limits)
                 await call_async(run._prepare(function), run, self._log_failure)
@@ -159,7 +160,16 @@ class Execution:
             return error
         return None
 
+    async def _call_blocking(self, function: Callable[[Any], Any]) -> None:
+        try:
+            await self._runtime.call_work(partial(self._call_in_thread, function), self.run)
+        except RuntimeError:
+            if not self._has_thread:  # the process has too many threads, which is no job's fault
+                self.phase = "preparing"
+            raise
+
     def _call_in_thread(self, function: Callable[[Any], Any], presented: Any) -> None:
+        self._has_thread = True
         granted_limits.set(self._granted_limits)
         call_blocking(self.run._prepare(function), self.run, self._log_failure, presented)
 
