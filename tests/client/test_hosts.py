@@ -159,6 +159,35 @@ class HostTests(HostTestCase):
             assert (timer, attempts, refusals) == (None, [1], []), timer
         """)
 
+    async def test_job_that_returns_just_before_its_worker_is_cancelled_is_done(self):
+        """One job returns in each iteration of the event loop, until the others are interrupted."""
+        await self.check("""
+            import asyncio, logging
+            from uring.client.asyncio import Client
+            logging.disable()
+            async def main():
+                started, returned, go = [], set(), asyncio.Event()
+                async def job(run):
+                    started.append(run.timer)
+                    if len(started) == 20:
+                        go.set()
+                        worker.cancel()
+                    await go.wait()
+                    for _ in range(int(run.timer)):
+                        await asyncio.sleep(0)
+                    returned.add(run.timer)
+                async with Client(address, timeout=60) as client:
+                    timers = client.timers("cancelled", ttl=60)
+                    await timers.set_many({str(it): {"after": 0} for it in range(20)})
+                    worker = asyncio.create_task(timers.run(job, concurrency=20))
+                    await asyncio.wait([worker])
+                    while (await client.page("timers/cancelled/run/")).items:
+                        await asyncio.sleep(0.05)
+                    left = {each.name for each in await timers.list()}
+                    assert returned and left == set(started) - returned, (left, returned)
+            asyncio.run(main())
+        """)
+
     async def test_interrupted(self):
         """Ctrl-C ends the wait for a lock, and leaves no key."""
         await self.check("""

@@ -85,6 +85,7 @@ class Execution:
         self._is_overdue = False
         self._is_calling = False
         self._has_thread = False
+        self._has_succeeded = False
         self._is_stuck = False
         self._is_failure_logged = False
         self._cancel_call: Callable[[], object] | None = None
@@ -156,6 +157,7 @@ class Execution:
             else:
                 granted_limits.set(self._granted_limits)
                 await call_async(run._prepare(function), run, self._log_failure)
+                self._note_success()
         except BaseException as error:
             return error
         return None
@@ -172,6 +174,15 @@ class Execution:
         self._has_thread = True
         granted_limits.set(self._granted_limits)
         call_blocking(self.run._prepare(function), self.run, self._log_failure, presented)
+        self._note_success()
+
+    def _note_success(self) -> None:
+        """Remember whether the job returned while its run was held.
+
+        The run can still be lost before the event loop handles the job's end, as in a shutdown.
+        That must not repeat a job that has finished.
+        """
+        self._has_succeeded = self.run.is_held
 
     def _log_failure(self, error: BaseException) -> None:
         """Log the job's exception, unless it is a cancellation or a postponement.
@@ -328,6 +339,9 @@ class Execution:
         """
         run = self.run
         log = self._runtime.log
+        if self._has_succeeded:
+            self._job.stalls.unblock()
+            return Result(seconds, None, is_skipped=self.is_skipped)
         if run._loss is not None and not self._is_overdue:
             log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
             return LOST
