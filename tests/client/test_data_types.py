@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import TypedDict, get_args
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import attrs
 import msgspec
@@ -128,6 +129,47 @@ class ConversionTests(SynchronousTestCase):
             self.assertIn("data must be of type Hook", str(error))
         self.assertRaises(TypeError, DataType(list[Hook]).to_json, [{"tenant": 7}])
         self.assertRaises(TypeError, DataType(int).to_json, True)
+
+    def test_value_that_would_be_read_back_changed_is_rejected(self):
+        @dataclass
+        class Price:
+            cents: int
+
+            def __post_init__(self):
+                self.cents *= 100
+
+        @attrs.define
+        class Private:
+            _coupon: str | None = None
+
+        class Charge(pydantic.BaseModel):
+            cents: int
+
+        class Refund(pydantic.BaseModel):
+            cents: int
+
+        class Payment(pydantic.BaseModel):
+            steps: dict[str, list[Charge | Refund]]
+
+        payment = Payment(steps={"ada": [Charge(cents=1), Refund(cents=1)]})
+        places = {"cents": Price(3), "_coupon": Private("x"), "steps['ada'][1]": payment}
+        for place, value in places.items():
+            error = self.assertRaises(TypeError, DataType(type(value)).to_json, value)
+            self.assertIn(f"data.{place} would be read back as", str(error))
+
+    def test_subclasses_excluded_fields_and_ambiguous_times_are_accepted(self):
+        @dataclass
+        class SignedHook(Hook):
+            signature: str = ""
+
+        class Event(pydantic.BaseModel):
+            sent: datetime
+            cache: int = pydantic.Field(0, exclude=True)
+
+        self.assertEqual(self.stored_and_read(SignedHook(7, "u", "s"), Hook), Hook(7, "u"))
+        sent = datetime(2030, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
+        read = self.stored_and_read(Event(sent=sent, cache=1))
+        self.assertEqual(read.sent.timestamp(), sent.timestamp())
 
     def test_int_is_accepted_as_a_float(self):
         self.assertEqual(self.stored_and_read(1, float), 1.0)

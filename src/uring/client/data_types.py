@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
+from decimal import Decimal
 from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any
 
+import attrs
 import msgspec
 from attrs import frozen
 
@@ -51,6 +54,7 @@ class DataType:
             raise InvalidType(f"data must be of type {self.name}: {error}") from None
         if not _has_same_type(value, restored):
             raise InvalidType(f"data must be of type {self.name}, not {value!r:.100}")
+        _check_unchanged(value, restored, "data")
         return plain
 
     def from_json(self, plain: Any) -> Any:
@@ -103,6 +107,49 @@ def _has_same_type(value: Any, restored: Any) -> bool:
     if isinstance(value, int) and isinstance(restored, float):
         return True
     return isinstance(value, type(restored))
+
+
+def _check_unchanged(value: Any, restored: Any, place: str) -> None:
+    """Raise InvalidType if the round trip through JSON has changed a part of ``value``.
+
+    That happens to a private attribute, to a field that its class converts on each construction,
+    and to a member of a union that looks like an earlier member.  ``==`` would be too strict,
+    because a subclass is read back as its base, and a UUID in an untyped field as a string.
+    """
+    if _field_names(value) is not None and (names := _field_names(restored)) is not None:
+        is_same = isinstance(value, type(restored))
+        for name in names if is_same else ():
+            parts = getattr(value, name, None), getattr(restored, name, None)
+            _check_unchanged(*parts, f"{place}.{name}")
+    elif isinstance(value, dict) and isinstance(restored, dict):
+        is_same = True
+        for key in value.keys() & restored.keys():
+            _check_unchanged(value[key], restored[key], f"{place}[{key!r}]")
+    elif isinstance(value, list | tuple) and isinstance(restored, list | tuple):
+        is_same = len(value) == len(restored)
+        for index, parts in enumerate(zip(value, restored, strict=True) if is_same else ()):
+            _check_unchanged(*parts, f"{place}[{index}]")
+    elif type(value) is type(restored) and isinstance(value, str | int | float | Decimal):
+        is_same = value == restored
+    else:
+        is_same = value is None or restored is not None
+    if not is_same:
+        raise InvalidType(
+            f"{place} would be read back as {restored!r:.100}, not {value!r:.100}; change the "
+            "data_type, so that JSON preserves the value"
+        )
+
+
+def _field_names(value: Any) -> list[str] | None:
+    """Return the fields that ``value`` is meant to store, or None if its class has no fields."""
+    kind = type(value)
+    if _is_model(kind):
+        return [name for name, field in kind.model_fields.items() if not field.exclude]
+    if dataclasses.is_dataclass(kind):
+        return [field.name for field in dataclasses.fields(kind)]
+    if attrs.has(kind):
+        return [field.name for field in attrs.fields(kind) if field.init]
+    return list(kind.__struct_fields__) if isinstance(value, msgspec.Struct) else None
 
 
 def _is_model(kind: Any) -> bool:
