@@ -193,6 +193,24 @@ class SqliteTests(DatabaseTestCase):
             self.assertRaises(InvalidRequestError, self.database.run_job, remind, "a", data=method)
         self.assertEqual(self.effects(), [])
 
+    def test_job_cannot_commit_the_connection_of_its_session(self):
+        failures = [KeyError()]
+
+        @self.database.schedule(every=60)
+        def bill(run, session):
+            session.add(Effect(text="first half"))
+            session.flush()
+            if failures:
+                with contextlib.suppress(InvalidRequestError):
+                    session.connection().commit()
+                raise failures.pop()
+            session.add(Effect(text="second half"))
+
+        self.assertRaises(KeyError, self.database.run_job, bill, due=DUE)
+        self.assertEqual(self.effects(), [])
+        self.database.run_job(bill, due=DUE)
+        self.assertEqual(self.effects(), ["first half", "second half"])
+
     def test_old_rows_of_runs_are_deleted(self):
         job = self.timers.handler()(lambda run, session: None)
         self.database.run_job(job, "a", data=None)

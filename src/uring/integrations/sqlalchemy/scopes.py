@@ -8,9 +8,11 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, cast
 
-from sqlalchemy import event
+from sqlalchemy import Connection, event
 from sqlalchemy.exc import InvalidRequestError
 from sqlalchemy.orm import Session
+
+from uring.integrations.sqlalchemy.binds import connection_of
 
 _IS_OF_JOB = "uring_job"
 
@@ -49,11 +51,19 @@ def refusing_commit(session: Session, message: str) -> Iterator[None]:
         if not session.in_nested_transaction():
             raise InvalidRequestError(message)
 
+    def refuse_on_connection(connection: Connection) -> None:
+        # SQLAlchemy sends no ROLLBACK after a failed commit, so drop the connection instead.
+        connection.invalidate()
+        raise InvalidRequestError(message)
+
+    connection = connection_of(session)
     event.listen(session, "before_commit", refuse)
+    event.listen(connection, "commit", refuse_on_connection)
     try:
         yield
     finally:
         event.remove(session, "before_commit", refuse)
+        event.remove(connection, "commit", refuse_on_connection)
 
 
 @contextmanager
