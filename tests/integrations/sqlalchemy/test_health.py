@@ -49,6 +49,37 @@ class BlockingTests(OutboxTestCase):
         self.relay()
         self.assertTrue(self.database.health())
 
+    def leave_old_rows(self, *names):
+        self.leave_behind(self.timers.set_many, {name: {"after": 60} for name in names})
+        self.sql("UPDATE uring_outbox SET created = created - 60000")
+
+    def before_each_query(self, function):
+        """Call ``function`` between the health check's queries, as a concurrent relay would."""
+        call = bounded_calls.BoundedCalls.call
+
+        def call_both(calls, query):
+            function()
+            return call(calls, query)
+
+        self.patch(bounded_calls, "WAIT_SECONDS", WAIT_SECONDS)
+        self.patch(bounded_calls.BoundedCalls, "call", call_both)
+
+    def test_old_changes_are_no_problem_while_a_relay_makes_progress(self):
+        self.leave_old_rows(*map(str, range(20)))
+        delete = "DELETE FROM uring_outbox WHERE name = (SELECT MIN(name) FROM uring_outbox)"
+        self.before_each_query(lambda: self.sql(delete))
+        self.assertEqual(self.database.health().problems, [])
+
+    def test_progress_of_new_changes_does_not_hide_a_stuck_one(self):
+        self.leave_old_rows("stuck")
+        self.leave_behind(self.timers.set_many, {str(it): {"after": 60} for it in range(50)})
+        self.sql("UPDATE uring_outbox SET created = created + 3600000 WHERE name <> 'stuck'")
+        newest = "SELECT MIN(name) FROM uring_outbox WHERE name <> 'stuck'"
+        self.before_each_query(
+            lambda: self.sql(f"DELETE FROM uring_outbox WHERE name = ({newest})")
+        )
+        self.assertIn("behind", self.database.health().problems[0])
+
     def test_missing_table_is_a_problem(self):
         self.sql("DROP TABLE uring_outbox")
         [problem] = self.database.health().problems

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from typing import TypeVar
 
 from uring.client.health import Health
 from uring.integrations.django.backend import DjangoBackend
@@ -16,6 +17,8 @@ from uring.integrations.django.lent_connections import (
 from uring.integrations.django.outbox import used_databases, used_outboxes
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS
 from uring.integrations.sql.health import database_problems
+
+T = TypeVar("T")
 
 
 def health() -> Health:
@@ -32,6 +35,6 @@ def health() -> Health:
     return Health(problems)
 
 
-def _call(alias: str, check: Callable[[], list[str]]) -> list[str]:
+def _call(alias: str, check: Callable[[], T]) -> T:
     read = partial(with_reconnect, alias, check)
     return outside_transaction(alias, partial(call_in_thread, alias, read, WAIT_SECONDS))

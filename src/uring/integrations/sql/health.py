@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import partial
+from typing import Any, TypeAlias
 
 from uring.client.jobs.error_text import describe_error
 from uring.integrations.sql.backend import Backend
@@ -11,18 +12,19 @@ from uring.integrations.sql.outbox import Outbox, total_backlog
 from uring.integrations.sql.outbox_problems import STUCK_SECONDS
 from uring.integrations.sql.table_access import Access, table_access
 
+PROGRESS_SECONDS = 1.0
+"""How long the check watches old rows for progress before it reports them."""
+_POLL_SECONDS = 0.1
+Call: TypeAlias = Callable[[Callable[[], Any]], Any]
 
-def database_problems(
-    backend: Backend,
-    outboxes: Sequence[Outbox],
-    call: Callable[[Callable[[], list[str]]], list[str]],
-) -> list[str]:
+
+def database_problems(backend: Backend, outboxes: Sequence[Outbox], call: Call) -> list[str]:
     """Return a description of each problem with the database, or an empty list if it is healthy.
 
-    :param call: Runs the check with a timeout, and raises if the database takes too long.
+    :param call: Runs a query with a timeout, and raises if the database takes too long.
     """
     try:
-        return call(partial(_inspect, backend, outboxes))
+        return call(partial(_inspect, backend, outboxes)) or _delays(backend, outboxes, call)
     except Exception as error:
         reason = str(describe_error(error)).partition("\n")[0]
         return [f"{backend.title} cannot be reached: {reason}"]
@@ -35,7 +37,32 @@ def _inspect(backend: Backend, outboxes: Sequence[Outbox]) -> list[str]:
                 access = table_access(connection, table)
                 if access is not Access.WRITABLE:
                     return [f"{table} of {backend.title} cannot be used: {access.value}"]
-    size, age = total_backlog(outboxes)
-    if age < STUCK_SECONDS:
+    return []
+
+
+def _delays(backend: Backend, outboxes: Sequence[Outbox], call: Call) -> list[str]:
+    size, age = call(partial(total_backlog, outboxes))
+    if age < STUCK_SECONDS or not any(_is_stuck(each, call) for each in outboxes):
         return []
     return [f"the outbox of {backend.title} is {age:.0f} s behind; waiting changes: {size}"]
+
+
+def _is_stuck(outbox: Outbox, call: Call) -> bool:
+    """Return whether the outbox has old rows, and no relay in any process is removing them.
+
+    Old rows alone are no problem.  A large ``set_many`` takes long to relay, and the rows of a long
+    transaction are already old when it commits.
+    """
+    backend = outbox.backend
+    runtime = backend.context.runtime
+    cutoff = call(outbox.table.time) - STUCK_SECONDS * 1000
+    count_old = partial(call, partial(outbox.table.count_created_before, cutoff))
+    previous = count_old()
+    deadline = runtime.seconds() + PROGRESS_SECONDS
+    while previous and runtime.seconds() < deadline:
+        backend.wait(runtime.sleep(_POLL_SECONDS))
+        count = count_old()
+        if count < previous:
+            return False
+        previous = count
+    return bool(previous)

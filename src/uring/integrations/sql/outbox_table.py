@@ -295,6 +295,16 @@ class OutboxTable:
         )
         return Row._make(found[0]) if found else None
 
+    def time(self) -> int:
+        """Return the time on the database's clock."""
+        return int(self._execute("SELECT {now}")[0][0])
+
+    def count_created_before(self, time: int) -> int:
+        [(count,)] = self._execute(
+            "SELECT COUNT(*) FROM {table} WHERE prefix = :prefix AND created <= :time", time=time
+        )
+        return int(count)
+
     def digests(self) -> list[str]:
         return [
             row[0] for row in self._execute("SELECT digest FROM {table} WHERE prefix = :prefix")

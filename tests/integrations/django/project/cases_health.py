@@ -6,10 +6,12 @@ from contextlib import closing
 from threading import Event
 from unittest import mock, skipUnless
 
+from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.db.models import F
 
 from tests.integrations.django.project import cases_outbox
+from tests.integrations.django.project.jobs import reminders
 from tests.integrations.django.project.models import Effect, effects
 from tests.support.waiting import WAIT_SECONDS
 from uring.integrations.django import health, health_check, lent_connections, outbox, timers
@@ -38,6 +40,17 @@ class HealthTests(cases_outbox.OutboxTestCase):
             timers("invoices", using="other").set("a", after=60)
         Outbox.objects.using("other").update(created=F("created") - 60_000)
         self.assertRegex(str(health().problems), "'other' is .* behind")
+
+    async def test_async_view_learns_of_a_stuck_outbox(self):
+        @sync_to_async
+        def leave_old_row():
+            with cases_outbox.not_relayed():
+                reminders.set("a", after=60)
+            Outbox.objects.update(created=F("created") - 60_000)
+
+        await leave_old_row()
+        with mock.patch.object(health_check, "WAIT_SECONDS", WAIT_SECONDS):
+            self.assertRegex(str(health().problems), "'default' is .* behind")
 
     @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
     def test_lost_connection_is_replaced(self):
