@@ -3,6 +3,7 @@
 import asyncio
 import time
 
+from sqlalchemy import event
 from sqlalchemy.ext.asyncio import AsyncSession
 
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
@@ -10,6 +11,7 @@ from tests.integrations.sqlalchemy.support import EFFECTS, Effect
 from tests.selection import slow
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS
 from uring.client.asyncio import GiveUp, LockLost, LockTimeout, Snooze
+from uring.integrations.sql import outbox_sweeper
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import OutboxTable
 
@@ -60,6 +62,30 @@ class SqliteTests(AsyncTestCase):
         async with self.sessions.begin() as session:
             await self.timers.set(session, "a", after=60)
         await self.until(self.names, ["a"])
+
+    @in_loop
+    async def test_hanging_sweep_is_replaced_and_returns_its_connection(self):
+        connections = []
+
+        def hang_once(table):
+            if not connections:
+                with table.backend.connect() as connection:
+                    connections.append(connection.driver())
+                    try:
+                        table.backend.wait(asyncio.Event().wait())
+                    finally:
+                        has_ended.set()
+            return claim_leftovers(table)
+
+        has_ended = asyncio.Event()
+        claim_leftovers = OutboxTable.claim_leftovers
+        self.patch(OutboxTable, "claim_leftovers", hang_once)
+        self.patch(outbox_sweeper, "SILENCE_SECONDS", 2)
+        async with self.engine.begin() as connection, AsyncSession(connection) as session:
+            await self.timers.set(session, "a", after=60)
+        async with self.database:
+            await self.until(self.names, ["a"])
+            await has_ended.wait()
 
     @in_loop
     async def test_snooze_and_give_up_roll_back_and_retry_runs_again(self):
@@ -116,6 +142,24 @@ class SqliteTests(AsyncTestCase):
 
         await asyncio.gather(*(add_next() for _ in range(5)))
         self.assertEqual(await self.effects(), list("01234"))
+
+    @in_loop
+    async def test_task_that_waits_for_the_row_of_a_lock_can_be_cancelled(self):
+        async def take_lock():
+            async with self.sessions.begin() as session, self.database.lock(session, "a"):
+                pass
+
+        def cancel_at_write(connection, cursor, statement, *arguments):
+            if statement.startswith(("INSERT", "UPDATE")):
+                task.cancel()
+
+        async with self.sessions.begin() as first:
+            async with self.database.lock(first, "a"):
+                pass
+            event.listen(self.engine.sync_engine, "before_cursor_execute", cancel_at_write)
+            task = asyncio.create_task(take_lock())
+            await asyncio.wait([task])
+        self.assertRaises(asyncio.CancelledError, task.result)
 
     @in_loop
     async def test_lost_lock_interrupts_and_undoes_only_its_block(self):

@@ -1,6 +1,6 @@
 """An outbox that makes no progress says so, and recovers by itself."""
 
-from threading import Event
+from threading import Event, current_thread
 
 from sqlalchemy import text
 from sqlalchemy.exc import OperationalError
@@ -66,6 +66,27 @@ class SqliteTests(OutboxTestCase):
             self.wait_for_problem("has not answered")
             answer.set()
             self.wait_for_recovery()
+
+    def test_rows_are_relayed_although_an_earlier_sweep_still_hangs(self):
+        hanging = []
+        answer = Event()
+        self.addCleanup(answer.set)
+
+        def hang_once(table):
+            if not hanging:
+                hanging.append(current_thread())
+                answer.wait()
+            return claim_leftovers(table)
+
+        claim_leftovers = OutboxTable.claim_leftovers
+        self.patch(OutboxTable, "claim_leftovers", hang_once)
+        self.patch(outbox_sweeper, "SILENCE_SECONDS", 1)
+        self.leave_old_row()
+        with self.database:
+            self.wait_for_recovery()
+            answer.set()
+            wait_until(lambda: not hanging[0].is_alive())
+        self.assertEqual(self.stored(), {"a": None})
 
 
 class PostgresTests(SqliteTests):

@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from functools import partial
+from threading import Event
 from typing import TypeVar
 
 from uring.client.errors import is_transient
@@ -26,14 +27,16 @@ from uring.integrations.sql.outbox_relay import Relay, by_set
 from uring.integrations.sql.outbox_table import CLAIM_SECONDS, OutboxTable
 from uring.integrations.sql.row_locks import RowBusy
 from uring.integrations.sql.table_access import Access
-from uring.utils.runtime.base import Condition
+from uring.utils.runtime.base import Condition, Task
 
 T = TypeVar("T")
 SWEEP_SECONDS = 1.0
 UNUSED_SECONDS = 5.0
 """The polling interval for a database in which no writable outbox table has been found yet."""
 SILENCE_SECONDS = 20.0
-"""How long a sweep can wait for the database before it is reported as hanging."""
+"""How long a sweep can wait for the database before it is reported as hanging, and replaced."""
+HANGING_MAX = 20
+"""How many replaced sweeps can still hang, since each occupies a thread and a connection."""
 
 
 def is_cluster_outage(error: UringError) -> bool:
@@ -74,6 +77,7 @@ class Sweeper:
         self._is_running = False
         self._is_stopped = False
         self._last_progress = 0.0
+        self._hanging: list[Task[None]] = []
         self._state.resources[self] = None
 
     @classmethod
@@ -118,30 +122,45 @@ class Sweeper:
     _abandon = stop
 
     async def _serve(self) -> None:
-        self._last_progress = self._runtime.seconds()
-        watchdog = self._runtime.spawn(self._watch())
         try:
             while self._is_wanted and not self._is_stopped:
                 self._is_wanted = False
-                await self._backend.in_background(self._work)
+                await self._work_unless_it_hangs()
         finally:
-            watchdog.cancel()
             self._is_running = False
             self._problems.resolve()
             self._changed.notify()
 
-    async def _watch(self) -> None:
-        """Report a sweep that is blocked on the database, since the blocked thread cannot do so."""
-        while not await self._changed.until(lambda: self._is_stopped, SILENCE_SECONDS / 4):
-            if self._runtime.seconds() > self._last_progress + SILENCE_SECONDS:
+    async def _work_unless_it_hangs(self) -> None:
+        """Run ``_work``, but abandon it if it blocks on the database, so that it is started again.
+
+        After a failover, a query on an old connection may hang long after the database is back.
+        """
+        self._last_progress = self._runtime.seconds()
+        is_abandoned = Event()
+        work = self._runtime.start(self._backend.in_background(partial(self._work, is_abandoned)))
+        try:
+            while not await work.wait(SILENCE_SECONDS / 4):
+                if self._runtime.seconds() <= self._last_progress + SILENCE_SECONDS:
+                    continue
                 reason = f"the database has not answered for {SILENCE_SECONDS:g} s"
                 self._problems.sweep_failed(reason, is_certain=True)
+                self._hanging = [each for each in self._hanging if not each.is_done]
+                if len(self._hanging) < HANGING_MAX or self._is_stopped:
+                    self._hanging.append(work)
+                    self._is_wanted = True
+                    return
+        finally:
+            # Cancelling interrupts an asyncio driver.  A thread exits only after its query returns.
+            is_abandoned.set()
+            work.cancel()
+        work.result()
 
-    def _work(self) -> None:
+    def _work(self, is_abandoned: Event) -> None:
         backend = self._backend
         began = self._runtime.seconds()
         try:
-            while not self._is_stopped:
+            while not self._is_stopped and not is_abandoned.is_set():
                 self._last_progress = self._runtime.seconds()
                 try:
                     if self._sweep():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from typing import TypeVar
 
 from uring.client.locks.errors import LockTimeout
@@ -71,11 +71,13 @@ def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> It
     began = runtime.seconds()
     previous = None
     was_in_transaction = False
+    has_succeeded = False
     try:
         was_in_transaction = connection.driver().in_transaction
         [(previous,)] = connection.execute("PRAGMA busy_timeout")
         connection.execute(f"PRAGMA busy_timeout = {_milliseconds(seconds)}")
         yield
+        has_succeeded = True
     except Exception as error:
         code = "".join(driver_codes(error)[:1])
         if not code.startswith(("SQLITE_BUSY", "SQLITE_LOCKED")):
@@ -94,4 +96,7 @@ def busy_timeout(backend: Backend, connection: Connection, seconds: float) -> It
         raise RowBusy from error
     finally:
         if previous is not None:
-            connection.execute(f"PRAGMA busy_timeout = {previous}")
+            # A cancelled query loses its connection.  Do not replace the cancellation with the
+            # error that this statement then raises.
+            with nullcontext() if has_succeeded else suppress(Exception):
+                connection.execute(f"PRAGMA busy_timeout = {previous}")
