@@ -61,6 +61,11 @@ def poll(account):
         raise SystemExit(account.data)
     account.wait_lost()
 """
+LAZY_IMPORT = """
+@timers("imports").handler()
+def import_more(run):
+    schedule(name="forgotten", every=1)(lambda run: None)
+"""
 HOOK = """
 from contextlib import contextmanager
 @contextmanager
@@ -142,6 +147,14 @@ class WorkerTests(ProjectTestCase):
         self.client.timers("slow").set("a", after=0, data=seconds)
         read_until(worker, "begun")
         return worker
+
+    def test_job_declared_after_the_start_is_reported(self):
+        node = self.enterContext(fresh_node())
+        self.settings["URING"] = {"ENDPOINTS": node.endpoint}
+        self.manage("migrate", "--run-syncdb")
+        self.enterContext(Client(node.endpoint)).timers("imports").set("a", after=0)
+        worker = self.start("uring_worker", jobs=LAZY_IMPORT)
+        self.assertIn("'forgotten'", read_until(worker, "declared after the worker started"))
 
     def test_hooks_enclose_jobs_and_the_health_file_follows_the_cluster(self):
         node, healthy = self.enterContext(fresh_node()), Path(self.environment["DIRECTORY"], "ok")

@@ -61,6 +61,8 @@ class Core:
         self.item_outbox = Outbox(ItemBackend(self.backend))
         self.outboxes = [self.outbox]
         """The outboxes that the application uses.  :meth:`use_items` adds the one for items."""
+        self.on_declaration: Callable[[], None] = lambda: None
+        """Tells the worker about a new job, item handler or outbox.  Any thread can call it."""
         self._metadata = metadata
         self._checked_pools: WeakKeyDictionary[Pool, None] = WeakKeyDictionary()
         self._health_calls = self.backend.bounded_calls()
@@ -69,7 +71,9 @@ class Core:
     def use_items(self) -> None:
         """Enable the item outbox, whose table only applications with assignment sets need."""
         add_outbox(self._metadata, ITEM_OUTBOX)
-        self.outboxes = [self.outbox, self.item_outbox]
+        if self.item_outbox not in self.outboxes:
+            self.outboxes = [self.outbox, self.item_outbox]
+            self.on_declaration()
 
     def backlog(self) -> Backlog:
         return total_backlog(self.outboxes)

@@ -74,6 +74,7 @@ class Items:
         if name in self.handlers:
             raise ValueError(f"the handler of the items {name!r} is declared twice")
         self.handlers[name] = Handler(function, make_assignments, options)
+        self.core.on_declaration()
         return function
 
     def start(self, handler: Handler) -> ItemService:

@@ -101,6 +101,7 @@ class Jobs:
             raise TypeError(f"{title} is called with {expected}") from None
         if self.declared.setdefault(title, job) is not job:
             raise ValueError(f"{title} is declared twice")
+        self.core.on_declaration()
 
     def start(self, job: Job) -> Any:
         """Start claiming runs of ``job`` in this process, and return its schedule or timer set."""

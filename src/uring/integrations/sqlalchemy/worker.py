@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
+from collections.abc import Callable
 from functools import partial
 
 from uring.client.health import worker_health
+from uring.client.jobs.background import BackgroundWorker
 from uring.client.jobs.lifecycle import Service, Waiter
 from uring.client.wrappers import core_of
 from uring.integrations.health_port import serving_probes
@@ -20,10 +23,19 @@ class Worker:
         self._items = items
         self._backend = jobs.core.backend
         self._runtime = self._backend.context.runtime
-        self._services: list[Service] = []
+        self._services: dict[str, Service] = {}
+        self._waiter: Waiter | None = None
         self._changed = Condition(self._runtime)
-        self._is_running = False
+        self._in_loop: Callable[[Callable[[], object]], None] | None = None
+        self._process: int | None = None
+        self._has_new_jobs = False
         self._is_stopping = False
+        jobs.core.on_declaration = self._note_declaration
+
+    @property
+    def _is_running(self) -> bool:
+        """Whether the worker is running here.  A forked child does not inherit its threads."""
+        return self._process == os.getpid()
 
     def run(self, health_host: str, health_port: int | None) -> None:
         health = self._backend.for_threads(self._jobs.core.health)
@@ -32,7 +44,7 @@ class Worker:
         if self._jobs.declared or self._items.handlers:
             health = partial(worker_health, self._backend.context, health)
         with (
-            self._runtime.stopped_by_sigterm(self._stop),
+            self._runtime.stopped_by_sigterm(self.stop),
             serving_probes(health_host, health_port, health, self._runtime.threadsafe()),
         ):
             self.start()
@@ -41,15 +53,14 @@ class Worker:
     def start(self) -> None:
         if self._is_running:
             raise RuntimeError("the worker of this database is already running")
-        self._is_running = True
+        self._process = os.getpid()
+        self._services = {}
+        self._waiter = None
+        self._in_loop = self._runtime.threadsafe()
         try:
             self._check_tables()
-            for job in self._jobs.declared.values():
-                self._services.append(core_of(self._jobs.start(job)))
-            for handler in self._items.handlers.values():
-                self._services.append(self._items.start(handler))
-            for outbox in self._jobs.core.outboxes:
-                self._backend.wait(outbox.start_relay())
+            self._start_declared()
+            self._backend.wait(self._begin_following())
         except BaseException:
             self.finish()
             raise
@@ -66,37 +77,84 @@ class Worker:
                 raise
             self._backend.log.warning("the worker starts without its database: %s", error)
 
+    def _start_declared(self) -> None:
+        """Start the jobs, item handlers and relays that are not running yet."""
+        self._has_new_jobs = False
+        for title, job in list(self._jobs.declared.items()):
+            if title not in self._services:
+                self._services[title] = core_of(self._jobs.start(job))
+        for name, handler in list(self._items.handlers.items()):
+            if (title := f"the items {name!r}") not in self._services:
+                self._services[title] = self._items.start(handler)
+        for outbox in self._jobs.core.outboxes:
+            self._backend.wait(outbox.start_relay())
+
+    def _note_declaration(self) -> None:
+        self._has_new_jobs = True
+        self._call_in_loop(self._changed.notify)
+
+    async def _begin_following(self) -> None:
+        """Start the service that starts later declarations, such as those of a lazy import.
+
+        It also keeps :meth:`run` from returning while there are no jobs.
+        """
+
+        async def follow() -> None:
+            while True:
+                await self._changed.until(lambda: self._has_new_jobs or follower.is_stopping)
+                if follower.is_stopping:
+                    return
+                try:
+                    await self._backend.in_background(self._start_declared)
+                finally:
+                    self._add_to_waiter()
+                    if follower.is_stopping:
+                        self._stop_services()
+
+        title = "the jobs declared after the start"
+        follower = BackgroundWorker(self._backend.context, title, follow, self._changed.notify)
+        self._services[title] = follower
+        follower.begin()
+
     def stop(self) -> None:
-        self._runtime.threadsafe()(self._stop)
+        self._is_stopping = True
+        self._call_in_loop(self._stop_services)
 
     def finish(self) -> None:
         """Stop the worker, and wait for the running jobs.
 
         If an error has stopped a schedule or timer set, this raises that error.
         """
-        self._is_stopping = True
-        self._backend.wait(self._until_stopped())
+        if self._is_running:
+            self._is_stopping = True
+            self._backend.wait(self._until_stopped())
 
-    def _stop(self) -> None:
-        self._is_stopping = True
-        for each in self._services:
+    def _call_in_loop(self, function: Callable[[], object]) -> None:
+        if self._is_running and (in_loop := self._in_loop) is not None:
+            in_loop(function)
+
+    def _stop_services(self) -> None:
+        for each in list(self._services.values()):
             each.stop()
-        self._changed.notify()
+
+    def _add_to_waiter(self) -> None:
+        if self._waiter is not None:
+            for each in list(self._services.values()):
+                self._waiter.add(each)
 
     async def _until_stopped(self) -> None:
-        waiter = Waiter(self._backend.context)
+        self._waiter = waiter = Waiter(self._backend.context)
         try:
-            for each in self._services:
-                waiter.add(each)
+            self._add_to_waiter()
             if self._is_stopping:
                 waiter.stop()
             await waiter.wait()
-            await self._changed.until(lambda: self._services or self._is_stopping)
         finally:
             try:
                 for outbox in self._jobs.core.outboxes:
                     await outbox.stop_relay()
             finally:
-                self._services = []
-                self._is_running = False
+                self._services = {}
+                self._waiter = None
+                self._process = None
                 self._is_stopping = False

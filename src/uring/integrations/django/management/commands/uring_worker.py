@@ -17,6 +17,7 @@ from uring.client.sync import Schedule, Timers
 from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.integrations.django.assignment_sets import item_handlers
+from uring.integrations.django.backend import log
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence, ItemOutbox
@@ -99,6 +100,7 @@ class Command(BaseCommand):
     def _run(self, verbosity: int, report_health: Callable[[], None]) -> None:
         started: list[Schedule | Timers | ItemService] = []
         is_stopping = Event()
+        known = set(_declared_titles())
 
         def stop() -> None:
             is_stopping.set()
@@ -108,6 +110,7 @@ class Command(BaseCommand):
         def monitor() -> None:
             while not is_stopping.wait(_LOOK_SECONDS):
                 report_health()
+                _report_late_declarations(known)
                 # If an error has stopped one schedule or handler, stop the whole worker.  Otherwise
                 # the process would keep running, and its supervisor would not notice the failure.
                 if not all(core_of(each)._is_running for each in started):
@@ -130,6 +133,25 @@ class Command(BaseCommand):
                 stop()
             Thread(target=monitor, daemon=True).start()
             client.run_schedules()
+
+
+def _declared_titles() -> list[str]:
+    return [job.title for job in jobs] + [handler.title for handler in item_handlers]
+
+
+def _report_late_declarations(known: set[str]) -> None:
+    """Log each job that is not in ``known``, and add it.
+
+    Such a job is not started, because it has not passed the system checks.
+    """
+    for title in _declared_titles():
+        if title not in known:
+            known.add(title)
+            log.error(
+                "%s does not run, because it was declared after the worker started; import its "
+                "module in the jobs.py of an installed app",
+                title,
+            )
 
 
 @contextmanager
