@@ -49,6 +49,16 @@ class LeavingTests(RateLimitTestCase):
         self.done(other.acquire(wait=0))
         self.assertRaises(RateLimited, self.done, other.acquire(wait=0))
 
+    def test_callers_that_are_cancelled_together_do_not_use_up_the_burst(self):
+        limit = self.limit(rate=10, burst=50, delay=lambda: 0.1)
+        self.done(limit.acquire())
+        callers = [self.ask(limit) for _ in range(49)]
+        self.clock.run_for(0.15)
+        for each in callers:
+            abandon(each)
+        self.clock.run_for(0.5)
+        self.done(limit.acquire(50, wait=0))
+
     def test_closing_client_sends_its_refunds(self):
         client = self.process(delay=lambda: 0.05).client
         limit = client.rate_limit("api", 1, 3600, burst=4)
@@ -102,6 +112,18 @@ class LatenessTests(RateLimitTestCase):
         self.ask(self.limit(rate=0.1))
         self.clock.run_for(20)
         self.assertEqual(self.rounded(), [2, 12])
+
+    def test_stall_does_not_cost_a_crowd_of_callers_their_burst(self):
+        for stall_after in (0.03, 0.05, 0.07, 0.09, 0.11, 0.13):
+            self.grants.clear()
+            process = self.process(delay=lambda: 0.02)
+            limit = process.client.rate_limit(f"api/{stall_after}", 2, burst=50)
+            for _ in range(50):
+                self.ask(limit, wait=0).addErrback(lambda failure: failure.trap(RateLimited))
+            self.clock.run_for(stall_after)
+            process.pause(1)
+            self.clock.run_for(2)
+            self.assertEqual(len(self.grants), 50, stall_after)
 
     def test_repeated_stalls_do_not_release_the_waiters_together(self):
         for limit in [self.limit(rate=10) for _ in range(8)] * 5:

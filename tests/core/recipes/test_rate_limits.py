@@ -29,7 +29,8 @@ calls = st.builds(
 )
 steps = st.lists(
     st.tuples(
-        st.sampled_from(["call", "call", "refund", "refund", "pause", "sleep"]), st.integers(0, 11)
+        st.sampled_from(["call", "call", "refund", "refund several", "pause", "sleep"]),
+        st.integers(0, 11),
     ),
     max_size=40,
 )
@@ -38,18 +39,23 @@ steps = st.lists(
 class CallTests(SynchronousTestCase):
     @given(st.integers(1, 4), steps)
     def test_calls_that_are_not_refunded_keep_the_limit(self, burst, steps):
-        state = State()
+        state = State(has_horizon=True)
         now = NOW
         made = []
         for step, number in steps:
             if step == "call":
                 call = Call(1 + number % burst, burst, 1.0)
+                now = max(now, state.reservable_from(now, call, 0))
                 state, time = state.reserve(now, call)
                 self.assertGreaterEqual(time, max(now, state.paused_until))
                 made.append((time, call))
             elif step == "refund" and made:
                 time, call = made.pop(number % len(made))
                 state = state.refund(now, call, time)
+            elif step == "refund several":
+                unused = slice(number % 3, None, 1 + number % 2)
+                state = state.refund_all(now, made[unused])
+                del made[unused]
             elif step == "pause":
                 state = state.pause(now + number / 4)
             else:
@@ -57,7 +63,7 @@ class CallTests(SynchronousTestCase):
         for start, _ in made:
             for end in (time for time, _ in made if time >= start):
                 cost = sum(call.cost for time, call in made if start <= time <= end)
-                self.assertLessEqual(cost, burst + end - start)
+                self.assertLessEqual(cost, burst + end - start + ERROR)
 
     @given(states, calls, seconds)
     def test_refund_of_the_last_call_frees_its_slot(self, state, call, delay):

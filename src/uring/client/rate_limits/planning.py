@@ -78,9 +78,10 @@ class Round(NamedTuple):
 
         A slot can be reserved only shortly before its time, so later waiters may get none yet.
         """
-        for slot in sorted(self.unused, key=lambda each: each.wall, reverse=True):
-            state = state.refund(now.wall, slot.call, slot.wall)
-        earliest = now.wall - min(now.monotonic - self.began, BACKDATE_SECONDS_MAX)
+        state = state.refund_all(now.wall, [(slot.wall, slot.call) for slot in self.unused])
+        # A refund frees only the time from now on, so a backdated slot would gain nothing.
+        backdate_max = 0 if self.unused else BACKDATE_SECONDS_MAX
+        earliest = now.wall - min(now.monotonic - self.began, backdate_max)
         slots: dict[Waiter, Slot] = {}
         retry_at = math.inf
         for waiter in (each for each in self.waiters if each.needs_slot):

@@ -12,6 +12,7 @@ per round trip on a busy limit.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple, Self
 
 from msgspec.structs import replace
@@ -173,6 +174,26 @@ class State(Stored, frozen=True):
         latest = max(slot, self.slot(now, call._replace(cost=0)))
         unused = slot + call.seconds - latest
         return replace(self, busy_until=self.busy_until - unused) if unused > 0 else self
+
+    def refund_all(self, now: float, reservations: Iterable[tuple[float, Call]]) -> Self:
+        """Return the state after cancelling unused reservations, each given as a slot and a call.
+
+        The calls of a burst share one slot, but occupy consecutive periods.  Once their slots have
+        passed, they are refunded as one call.  Otherwise, each would lose the time since its slot,
+        and a short stall would use up the whole burst.
+        """
+        merged: list[tuple[float, Call]] = []
+        for slot, call in sorted(reservations):
+            if merged:
+                start, earlier = merged[-1]
+                if earlier.interval == call.interval and slot <= min(now, start + earlier.seconds):
+                    merged[-1] = start, call._replace(cost=earlier.cost + call.cost)
+                    continue
+            merged.append((slot, call))
+        state = self
+        for slot, call in reversed(merged):
+            state = state.refund(now, call, slot)
+        return state
 
     def at_rate(self, now: float, interval: float) -> Self:
         """If the rate has been raised, shorten ``busy_until`` to match the new ``interval``.
