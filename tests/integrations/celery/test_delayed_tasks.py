@@ -1,13 +1,14 @@
 """``send_later`` and ``cancel_later`` outside Django, with a broker in memory."""
 
 import logging
+import time
 import uuid
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from http import HTTPStatus
 from unittest import mock
 
-from celery import Celery, _state, chord, current_app, group
+from celery import Celery, _state, chain, chord, current_app, group
 from celery.backends.cache import CacheBackend
 from celery.canvas import Signature
 from kombu import pools
@@ -87,6 +88,15 @@ class DelayedTests(BeatTestCase):
         self.start(self.app)
         self.until(lambda: not self.timers.list())
         self.assertEqual(ids, [task_id] * 4)
+
+    def test_send_that_outlasts_the_ttl_is_not_repeated_forever(self):
+        self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 0))
+        self.app.conf.uring_ttl = 1
+        self.app.send_task = mock.Mock(side_effect=lambda *_, **__: time.sleep(1.5))
+        send_later(self.remind.s(17), name="a", after=0)
+        self.start(self.app)
+        self.until(lambda: not self.timers.list())
+        self.app.send_task.assert_called()
 
     def test_tasks_of_a_canvas_keep_their_ids_when_it_is_sent_again(self):
         first, second = self.remind.si(1), self.remind.si(2)
@@ -211,6 +221,8 @@ class DelayedTests(BeatTestCase):
             (TypeError, "order", chord([good, self.remind.s() | good], good), {"after": 1}),
             (TypeError, "unless_waiting", good, {"after": 1, "replace": "waiting"}),
             (TypeError, "JSON", self.remind.s(object()), {"after": 1}),
+            (ValueError, "empty chain", chain(app=self.app), {"after": 1}),
+            (ValueError, "without a body", chord([good]), {"after": 1}),
             (ValueError, "exactly one", good, {}),
             (ValueError, "exactly one", good, {"after": 1, "at": datetime.now(UTC)}),
             (ValueError, "after", good, {"after": -1}),

@@ -33,7 +33,8 @@ class RefusalTests(BeatTestCase):
 
         app = self.world.app({"a": {"schedule": 60}})
         app.register_task(Guarded())
-        self.run_for(80, self.start(app))
+        self.guarded = self.start(app)
+        self.run_for(80, self.guarded)
         return calls
 
     def raising(self, error):
@@ -45,6 +46,13 @@ class RefusalTests(BeatTestCase):
     def test_refusal_is_recorded_and_not_retried(self):
         self.assertEqual(len(self.attempts(self.raising(FileExistsError("queued")))), 1)
         self.assertIn("queued", self.listed()[NAME]["last"]["error"])
+
+    def test_refusal_is_reported_until_the_task_is_sent(self):
+        self.attempts(mock.Mock(side_effect=[FileExistsError("queued"), None]))
+        health = self.guarded._configuration.client.health
+        self.assertIn("queued", " ".join(health().problems))
+        self.run_for(60, self.guarded)
+        self.assertEqual(health().problems, [])
 
     def test_arguments_that_cannot_be_encoded_are_not_retried(self):
         def apply_async(app):

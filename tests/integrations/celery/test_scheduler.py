@@ -82,14 +82,15 @@ class SendingTests(BeatTestCase):
 
 
 class FailureTests(BeatTestCase):
-    def hanging(self, beat):
+    def hanging(self, beat, after=60):
         """Let the beat hang after it has sent the next task; return the function that ends this."""
         continues = Event()
         beat.app.after_sending = continues.wait
-        self.world.advance(60)
-        ticking = Thread(target=self.until, args=(lambda: self.world.sent, beat))
+        self.world.advance(after)
+        count = len(self.world.sent)
+        ticking = Thread(target=self.until, args=(lambda: self.world.sent[count:], beat))
         ticking.start()
-        self.until(lambda: self.world.sent)
+        self.until(lambda: self.world.sent[count:])
 
         def resume():
             continues.set()
@@ -154,6 +155,18 @@ class FailureTests(BeatTestCase):
         self.run_for(15, second, step=5)
         self.assertEqual(self.world.tasks(), [("a", 60), ("a", 70)])
         self.assertEqual(self.world.sent[0].id, self.world.sent[1].id)
+
+    def test_beats_that_all_send_slowly_do_not_repeat_a_task_forever(self):
+        first = self.beat({"a": 60})
+        second = self.beat({"a": 60})
+        resume = self.hanging(first)
+        self.settle(second)
+        self.hanging(second, after=15)
+        resume()
+        self.settle(first)
+        self.run_for(15, first, step=5)
+        self.assertEqual(self.world.tasks(), [("a", 60), ("a", 75)])
+        self.assertIsNone(self.listed()[NAME]["last"]["error"])
 
     def test_close_during_a_sending(self):
         """The sending is recorded, also if the schedule has changed meanwhile; no copy follows."""

@@ -46,6 +46,11 @@ class DelayedSender:
         self._producers = ReentrantProducers.of(app)
         self._outage = Problem(configuration.client._core._context, subject(configuration))
         self._failed_at = -math.inf
+        self._sent_late: set[str] = set()
+        """The IDs of the runs whose task was sent after their attempt had timed out or was lost.
+
+        Their next attempt must not send it again, or a send that is always slow would never end.
+        """
         self._timers: Timers | None = None
         self._is_stopping = False
         self._thread = Thread(target=self._serve, name="uring-delayed-tasks", daemon=True)
@@ -99,6 +104,8 @@ class DelayedSender:
             log.warning("beat: Cannot relay the outbox of timers: %s", describe_error(error))
 
     def _send(self, run: Run) -> None:
+        if run.id in self._sent_late:
+            return
         self._app.set_current()  # Celery's current app is thread-local.
         close_old_connections()
         try:
@@ -117,6 +124,8 @@ class DelayedSender:
             with quietly(run):
                 self._outage.report(f"cannot send delayed tasks: {describe_error(error)}")
             raise
+        if not run.is_held:
+            self._sent_late.add(run.id)
         self._outage.resolve()
 
     def _publish(self, signature: Signature[Any]) -> None:

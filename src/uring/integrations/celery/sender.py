@@ -73,6 +73,12 @@ class Sender:
         self._plans: dict[str, _Plan] = {}
         self._backoff: dict[str, float] = {}
         """The current retry delay in seconds for each entry whose ``is_due`` raised an error."""
+        self._last_sent: dict[str, str] = {}
+        """The ID of the run that this beat has sent last, for each entry.
+
+        If a send outlasts the TTL, it is not recorded, because another beat has taken over.  Each
+        beat sends a run only once, or beats that are all slow would take turns forever.
+        """
         self._has_failed = False
         """Whether this beat's most recent attempt to send a task failed."""
 
@@ -165,7 +171,8 @@ class Sender:
         return min(planned, self._now() + timedelta(seconds=seconds))
 
     def _resolve_unless_failing(self, name: str, state: State) -> None:
-        if state.current is None and name not in self._backoff:
+        was_refused = state.last is not None and state.last.error not in (None, TOO_LATE)
+        if state.current is None and name not in self._backoff and not was_refused:
             self._problems.resolve(name)
 
     def _is_adopted(self, name: str, state: State) -> bool:
@@ -242,8 +249,11 @@ class Sender:
     ) -> tuple[str | None, bool]:
         """Hand the task to Celery.  Return the error, if any, and whether to retry."""
         entry = self._entries[name]
+        run_id = entries.task_id(name, state)
+        if self._last_sent.get(name) == run_id:
+            return None, False
         options = dict(entry.options or {})
-        options["task_id"] = options.get("task_id") or entries.task_id(name, state)
+        options["task_id"] = options.get("task_id") or run_id
         try:
             if not is_triggered and entries.is_past_deadline(entry, attempt.due, state.begun):
                 log.error("beat: %s is %s", entry.name, TOO_LATE)
@@ -251,11 +261,12 @@ class Sender:
             self._send_task(type(entry)(**{**vars(entry), "options": options}))
         except Exception as failure:
             error = describe_error(failure)
+            self._problems.report(name, failure)
             # A message that can never be sent is not retried.  Celery has already logged the error.
             if is_refusal(failure):
                 return error, False
             text = "beat: Cannot send %s, and will try again: %s"
             log.error(text, entry.name, error, exc_info=attempt.attempt == 1)
-            self._problems.report(name, failure)
             return error, True
+        self._last_sent[name] = run_id
         return None, False

@@ -10,7 +10,7 @@ from celery import Celery, Task
 from celery.canvas import Signature, maybe_signature
 from kombu.utils.json import dumps, loads
 
-from uring.client.errors import InvalidType
+from uring.client.errors import InvalidType, InvalidValue
 from uring.client.transport import json_text
 
 log = logging.getLogger("uring.celery")
@@ -26,6 +26,7 @@ def encode(signature: Signature[Any]) -> dict[str, Any]:
         ) from None
     check_arguments(copy)
     _warn_of_changed_arguments(signature)
+    _check_complete(copy)
     task_id = copy.freeze().id
     return {"id": task_id, "signature": json_text.decode(dumps(copy).encode())}
 
@@ -46,6 +47,14 @@ def check_arguments(signature: Signature[Any]) -> None:
         # Skip tasks that override apply_async, because it may add arguments.
         if task.__class__.apply_async is Task.apply_async:
             task.__header__(*each.args, **each.kwargs)
+
+
+def _check_complete(signature: Any) -> None:
+    kind = signature["subtask_type"]
+    if kind == "chain" and not signature.tasks:
+        raise InvalidValue("an empty chain cannot be delayed, because it has no task to send")
+    if kind == "chord" and signature.body is None:
+        raise InvalidValue("a chord without a body cannot be delayed; use chord(header, body)")
 
 
 def _tasks(signature: Any, only_first: bool = False) -> Iterator[Any]:
