@@ -6,6 +6,7 @@ from threading import Event
 from unittest import mock
 
 from django.db import OperationalError, connection
+from django.db.models.functions import Now
 from django.db.models.sql import Query
 from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
@@ -24,7 +25,7 @@ from tests.integrations.django.project.beat_support import (
 )
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client.jobs.clock import JobClock
-from uring.integrations.celery.database import DatabaseScheduler, election, scheduler
+from uring.integrations.celery.database import DatabaseScheduler, election, recorder, scheduler
 from uring.integrations.celery.database.rows import LastRun, OutdatedEntry, RowEntry, install
 from uring.integrations.django import client
 
@@ -205,6 +206,20 @@ class DatabaseBeatTests(DatabaseBeatTestCase):
         wait_until(lambda: row("a").total_run_count)
         self.assertEqual(self.names(), ["a"])
 
+    def test_run_of_a_disabled_row_is_recorded_without_another_reload(self):
+        def disable(name):
+            PeriodicTask.objects.update(enabled=False)
+            PeriodicTasks.update_changed()
+
+        add_row("a")
+        with (
+            mock.patch.object(RowEntry, "save_run", side_effect=OperationalError),
+            mock.patch.object(recorder, "save_run", side_effect=OperationalError) as retry,
+        ):
+            self.start(disable)
+            wait_until(lambda: retry.called)
+        wait_until(lambda: row("a").total_run_count)
+
     def test_stale_save_of_a_row_causes_no_duplicate(self):
         stale = add_row("a")
         self.start()
@@ -222,6 +237,24 @@ class DatabaseBeatTests(DatabaseBeatTestCase):
         self.start(lambda name: name in "ab" and change_other(name))
         wait_until(lambda: self.sent)
         self.assertEqual(len(self.names()), 1)
+
+    def test_row_with_a_time_from_the_databases_clock_is_sent(self):
+        # On SQLite, Now() stores a text that no filter on a datetime matches.
+        add_one_off("a")
+        PeriodicTask.objects.update(last_run_at=Now(), date_changed=Now())
+        self.start()
+        self.assertEqual(self.names(), ["a"])
+        wait_until(lambda: not row("a").enabled)
+
+    def test_row_that_a_replica_keeps_returning_outdated_is_reported(self):
+        add_row("a")
+        replica = [row("a")]
+        PeriodicTask.objects.update(total_run_count=1)
+        with mock.patch.object(DatabaseScheduler, "enabled_models", lambda _: replica, create=True):
+            self.start(uring_ttl=1)
+            wait_until(lambda: "'a': OutdatedEntry" in problems())
+        self.assertEqual(self.names(), ["a"])
+        wait_until(client.health)
 
     def test_beat_that_hangs_is_replaced_and_overwrites_nothing(self):
         resume = Event()

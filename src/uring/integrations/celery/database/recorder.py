@@ -99,6 +99,8 @@ class Recorder:
 
     def catch_up_others(self, entries: Iterable[RowEntry]) -> None:
         """Retry the writes for rows that are not in ``entries``, such as disabled rows."""
+        if not self._unrecorded and not self.problems:
+            return
         loaded = {str(each.model.pk) for each in entries}
         self.problems.keep_only(loaded | self._unrecorded.keys())
         for pk in self._unrecorded.keys() - loaded:

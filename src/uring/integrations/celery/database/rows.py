@@ -60,8 +60,14 @@ class RowEntry(ModelEntry):
         return str(uuid.uuid5(_TASK_IDS, run))
 
     def check_current(self) -> None:
-        if not self._row().filter(**self._stored).exists():
-            raise OutdatedEntry
+        """Raise OutdatedEntry if the row has changed since it was loaded or last saved."""
+        row = self._row()
+        # The database recognizes the times that this beat has saved, but not always the ones that
+        # it has loaded: SQLite compares them as text, and a naive time can be ambiguous.
+        if row.filter(**self._stored).exists():
+            return
+        if row.values(*_STATE_FIELDS).first() != self._stored:
+            raise OutdatedEntry("the row in the primary database differs from the loaded one")
 
     def after(self, run: LastRun) -> Self:
         """Return the entry for the run that follows ``run``.  The row is not updated."""

@@ -72,6 +72,9 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         self._installer = Installer(self, self._configuration)
         self._recorder = Recorder(app, self.Model, self._configuration)
         self._problems = EntryProblems(self._configuration, "cannot send the periodic task")
+        self._outdated = EntryProblems(
+            self._configuration, "cannot load the periodic task", grace=self._configuration.ttl
+        )
 
     @property
     def info(self) -> str:
@@ -168,6 +171,7 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         finally:
             self._backoff.clear()
             self._problems.keep_only(())
+            self._outdated.keep_only(())
             self._recorder.problems.keep_only(())
             self._disconnect()
             db.connections.close_all()
@@ -185,10 +189,12 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             if (loaded := self._load()) is not entries:
                 entries = loaded
                 next_checks = dict.fromkeys(loaded, 0.0)
-                self._review(term, loaded)
+                self._review(loaded)
             now = time.time()
             for name in [name for name, at in next_checks.items() if at <= now]:
                 next_checks[name] = time.time() + self._attend(term, loaded, name)
+            term.note_progress()
+            self._recorder.catch_up_others(loaded.values())
             wait = min(next_checks.values(), default=now + self.max_interval) - time.time()
             term.sleep(max(0, min(wait, self.max_interval)))
 
@@ -200,13 +206,12 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
         db.close_old_connections()
         db.reset_queries()
 
-    def _review(self, term: Term, entries: dict[str, RowEntry]) -> None:
+    def _review(self, entries: dict[str, RowEntry]) -> None:
         """After a reload, handle the rows that were disabled, deleted or found to be invalid."""
-        term.note_progress()
-        self._recorder.catch_up_others(entries.values())
         self._backoff = {name: delay for name, delay in self._backoff.items() if name in entries}
         self._refused = {name: at for name, at in self._refused.items() if name in entries}
         self._problems.keep_only(entries.keys() | self._invalid_rows.keys())
+        self._outdated.keep_only(entries)
         for name, error in self._invalid_rows.items():
             self._problems.report(name, error)
 
@@ -219,9 +224,12 @@ class DatabaseScheduler(BaseScheduler, schedulers.DatabaseScheduler):
             if entries[name].unsaved_fields:
                 self._recorder.disable(entries[name])
         # The row has changed, perhaps because the previous beat recorded a run late.  Reload it.
-        except OutdatedEntry:
+        # Reloading does not help while the rows come from a replica that has stopped following.
+        except OutdatedEntry as error:
+            self._outdated.report(name, error)
             self._is_stale = True
             return RELOAD_SECONDS
+        self._outdated.resolve(name)
         is_behind = self._recorder.is_behind(entries[name])
         return min(wait, self.max_interval if is_behind else ASK_SECONDS)
 
