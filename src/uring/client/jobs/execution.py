@@ -305,8 +305,13 @@ class Execution:
             if not self._is_overdue:
                 kill_process()
                 return
-            self._set_timer(self._runtime.seconds() + RECORD_SECONDS, kill_process)
+            self._set_timer(self._runtime.seconds() + RECORD_SECONDS, self._flush_and_kill)
         self._conclude(None, exits=job.options.kills)
+
+    def _flush_and_kill(self) -> None:
+        if self.spans is not None:
+            self.spans.flush()
+        kill_process()
 
     def _end(self) -> None:
         self.has_ended = True
@@ -426,9 +431,7 @@ class Execution:
         self._lease.remove_user()
         if self._is_stuck and job.options.kills:
             self._cancel_timer()
-            if self.spans is not None:
-                self.spans.flush()
-            kill_process()
+            self._flush_and_kill()
         elif self._exit is not None:
             job.on_exit(self._exit)
 
