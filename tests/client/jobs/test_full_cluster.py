@@ -69,6 +69,27 @@ class FullClusterTests(TimersTestCase):
         self.assertEqual([each.name for each in self.done(self.timers.list())], ["b"])
         self.assertEqual(self.keys(KEYS.worker), [])
 
+    def test_stopping_a_schedule_whose_claim_is_refused_interrupts_no_other_job(self):
+        worker = self.process()
+        worker.client.schedule("long", every=20, ttl=2).start(self.job(worker, seconds=12))
+        refused = worker.client.schedule("refused", every=2, ttl=2)
+        runs = []
+
+        async def job(run):
+            runs.append(run)
+
+        refused.start(job)
+        while not self.starts:
+            self.clock.run_for(0.1)
+        self.clock.run_for(0.5)
+        self.engine.is_full = True
+        self.clock.run_for(3)
+        refused.stop()
+        self.clock.run_for(5)
+        self.engine.is_full = False
+        self.clock.run_for(8)
+        self.assertEqual(len(self.starts), 1)
+
     def test_schedule_reports_that_it_cannot_start_runs(self):
         worker = self.process()
         worker.client.schedule("job", every=2).start(self.job(worker))

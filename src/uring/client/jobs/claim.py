@@ -68,7 +68,7 @@ class Claim:
         """
         is_free = compare(self.key, "revision", replaces)
         put = put_op(self.key, value, lease.id)
-        done = await self.retry_txn([*conditions, is_free], [*changes, put], lease)
+        done = await self.retry_txn([*conditions, is_free], [*changes, put], lease, has_key=False)
         if done is None or done.revision:
             return done
         # If the key holds our unique value, an earlier try succeeded but its response was lost.
@@ -105,12 +105,14 @@ class Claim:
         changes: Operations,
         lease: HeldLease | None = None,
         once: bool = False,
+        has_key: bool = True,
     ) -> Outcome | None:
         """Retry a transaction until its outcome is known, or return None after giving up.
 
         If ``lease`` is given, retries stop when that lease is lost.  During shutdown, retries stop
         after one TTL.  The process then gives up its lease, so that the run does not stay claimed
-        forever.
+        forever.  That interrupts its other schedules' jobs, so it keeps the lease if the claim's
+        key is certainly not its own: ``has_key`` is False, and no try can have taken effect.
         """
         session = self.session
         runtime = self.session.runtime
@@ -122,11 +124,12 @@ class Claim:
             except UringError as error:
                 if not is_transient(error):
                     raise
+                has_key = has_key or not error.definite
                 runtime.log.info("{name} waits: {error}", name=self.name, error=error)
             if lease is not None and lease is not session.lease:
                 break
             if self.is_stopping() and runtime.seconds() > give_up_at:
-                if session.lease is first:
+                if has_key and session.lease is first:
                     session.lose_lease(f"a run of {self.name!r} could not be handed over")
                 break
             await runtime.sleep(RETRY_SECONDS)
