@@ -1,6 +1,6 @@
 """The rules of rate limits."""
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -34,18 +34,19 @@ steps = st.lists(
     ),
     max_size=40,
 )
+REFILL = [("call", 3), ("call", 0)]
 
 
 class CallTests(SynchronousTestCase):
     @given(st.integers(1, 4), steps)
+    @example(4, [("call", 3), ("call", 3), ("call", 0), ("refund", 1), ("refund", 0), *REFILL])
     def test_calls_that_are_not_refunded_keep_the_limit(self, burst, steps):
-        state = State(has_horizon=True)
+        state = State()
         now = NOW
         made = []
         for step, number in steps:
             if step == "call":
                 call = Call(1 + number % burst, burst, 1.0)
-                now = max(now, state.reservable_from(now, call, 0))
                 state, time = state.reserve(now, call)
                 self.assertGreaterEqual(time, max(now, state.paused_until))
                 made.append((time, call))
@@ -63,7 +64,7 @@ class CallTests(SynchronousTestCase):
         for start, _ in made:
             for end in (time for time, _ in made if time >= start):
                 cost = sum(call.cost for time, call in made if start <= time <= end)
-                self.assertLessEqual(cost, burst + end - start + ERROR)
+                self.assertLessEqual(cost, burst + end - start)
 
     @given(states, calls, seconds)
     def test_refund_of_the_last_call_frees_its_slot(self, state, call, delay):

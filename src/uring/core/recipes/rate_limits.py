@@ -95,6 +95,12 @@ class State(Stored, frozen=True):
     postponed: Postponed | None = None
     has_horizon: bool = False
     """False if the state was written by release 0.5, which reserves slots arbitrarily far ahead."""
+    reserved_until: float = 0
+    """The latest slot that was reserved at the last partial refund.
+
+    The latest slot normally follows from ``busy_until``.  A partial refund lowers ``busy_until``
+    although that slot stays reserved, so the next refund would free time that is still in use.
+    """
 
     # -- the stored value ------------------------------------------------------------------------
 
@@ -171,9 +177,13 @@ class State(Stored, frozen=True):
         # cost.
         if self.interval not in (0, call.interval):
             return self
-        latest = max(slot, self.slot(now, call._replace(cost=0)))
+        latest = max(slot, self.reserved_until, self.slot(now, call._replace(cost=0)))
         unused = slot + call.seconds - latest
-        return replace(self, busy_until=self.busy_until - unused) if unused > 0 else self
+        if unused <= 0:
+            return self
+        refunded = replace(self, busy_until=self.busy_until - unused)
+        is_last = latest <= max(slot, now) + ROUNDING_SECONDS
+        return refunded if is_last else replace(refunded, reserved_until=latest)
 
     def refund_all(self, now: float, reservations: Iterable[tuple[float, Call]]) -> Self:
         """Return the state after cancelling unused reservations, each given as a slot and a call.
