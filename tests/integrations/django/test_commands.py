@@ -152,9 +152,11 @@ class WorkerTests(ProjectTestCase):
         node = self.enterContext(fresh_node())
         self.settings["URING"] = {"ENDPOINTS": node.endpoint}
         self.manage("migrate", "--run-syncdb")
-        self.enterContext(Client(node.endpoint)).timers("imports").set("a", after=0)
+        client = self.enterContext(Client(node.endpoint))
+        client.timers("imports").set("a", after=0)
         worker = self.start("uring_worker", jobs=LAZY_IMPORT)
         self.assertIn("'forgotten'", read_until(worker, "declared after the worker started"))
+        wait_until(lambda: "'forgotten'" in str(list(client.keys("problems/"))))
 
     def test_hooks_enclose_jobs_and_the_health_file_follows_the_cluster(self):
         node, healthy = self.enterContext(fresh_node()), Path(self.environment["DIRECTORY"], "ok")

@@ -13,11 +13,11 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import OperationalError, connections
 
 from uring.client.health import worker_health
+from uring.client.problems import Problem
 from uring.client.sync import Schedule, Timers
 from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.integrations.django.assignment_sets import item_handlers
-from uring.integrations.django.backend import log
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence, ItemOutbox
@@ -140,17 +140,16 @@ def _declared_titles() -> list[str]:
 
 
 def _report_late_declarations(known: set[str]) -> None:
-    """Log each job that is not in ``known``, and add it.
+    """Report each job that is not in ``known``, and add it.
 
     Such a job is not started, because it has not passed the system checks.
     """
     for title in _declared_titles():
         if title not in known:
             known.add(title)
-            log.error(
-                "%s does not run, because it was declared after the worker started; import its "
-                "module in the jobs.py of an installed app",
-                title,
+            Problem(context, title, fails_health=False).report(
+                "does not run, because it was declared after the worker started; import its module "
+                "in the jobs.py of an installed app"
             )
 
 
