@@ -29,8 +29,6 @@ ADDRESSES_MAX = 200
 
 The limit protects against a node that reports a huge number of addresses.
 """
-PROCESSES_MAX = 200
-"""The maximum number of client processes whose problem reports are read."""
 
 _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
 _FULL = "its limit of connections"
@@ -144,7 +142,7 @@ async def _ring_nodes(client: BaseClient) -> list[dict[str, Any]]:
 
 
 async def _process_problems(client: BaseClient) -> list[problems.ProcessProblems]:
-    page = await client.page(problems.PREFIX, None, PROCESSES_MAX)
+    page = await client.page(problems.PREFIX, None, problems.PROCESSES_MAX)
     return list(filter(None, map(problems.ProcessProblems.of, page.items)))
 
 

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read
+from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems
+from uring.errors import UringError
 from uring.request_handlers.arguments import Outcome, Revision, Task
+from uring.request_handlers.named_sets import prefix_range
 
 
 class GetCluster(Task, frozen=True):
@@ -34,8 +38,23 @@ class GetFindings(Task, frozen=True):
         from uring.core.diagnosis.diagnose import diagnose_from_node
 
         scheme = SECURE if self.is_secure else ""
-        found = diagnose_from_node(engine.status(), engine.cluster(), scheme)
+        processes = await _process_problems(engine)
+        found = diagnose_from_node(engine.status(), engine.cluster(), scheme, processes)
         return 200, {"healthy": not found, "findings": [each.json() for each in found]}, None
+
+
+async def _process_problems(engine: Engine) -> tuple[ProcessProblems, ...]:
+    """Return the problems that client processes report, if the caller may read them.
+
+    The findings matter most during an outage, so this never waits for a leader.
+    """
+    if not engine.is_current():
+        return ()
+    try:
+        (found,) = await read(engine, prefix_range(PREFIX, limit=PROCESSES_MAX), stale=True)
+    except UringError:
+        return ()
+    return tuple(filter(None, map(ProcessProblems.of, found.items)))
 
 
 class ProbeDisk(Task, frozen=True):

@@ -156,7 +156,7 @@ class WorkerTests(ProjectTestCase):
         client.timers("imports").set("a", after=0)
         worker = self.start("uring_worker", jobs=LAZY_IMPORT)
         self.assertIn("'forgotten'", read_until(worker, "declared after the worker started"))
-        wait_until(lambda: "'forgotten'" in str(list(client.keys("problems/"))))
+        wait_until(lambda: "'forgotten'" in str(client.findings()))
 
     def test_hooks_enclose_jobs_and_the_health_file_follows_the_cluster(self):
         node, healthy = self.enterContext(fresh_node()), Path(self.environment["DIRECTORY"], "ok")

@@ -26,6 +26,7 @@ from uring.core.diagnosis.members import (
 )
 from uring.core.diagnosis.partitions_and_rings import check_work
 from uring.core.diagnosis.rejected_nodes import RefusedNodes
+from uring.core.recipes.problems import ProcessProblems
 from uring.errors import TlsRequired
 
 CLOCK_SECONDS = 2.0
@@ -63,11 +64,15 @@ def diagnose(view: ClusterView) -> list[Finding]:
 
 
 def diagnose_from_node(
-    status: Mapping[str, Any], nodes: Sequence[Mapping[str, Any]], scheme: str = ""
+    status: Mapping[str, Any],
+    nodes: Sequence[Mapping[str, Any]],
+    scheme: str = "",
+    processes: tuple[ProcessProblems, ...] = (),
 ) -> list[Finding]:
     """Return the findings that one node can derive from its own GET /status and GET /cluster.
 
-    ``scheme`` is "https://" if clients connect to the node with TLS.  This function does not block.
+    ``scheme`` is "https://" if clients connect to the node with TLS.  ``processes`` holds the
+    problems that client processes report.  This function does not block.
     """
     own = next((node for node in nodes if node.get("id") == status.get("id")), {})
     # A non-member that has applied no log entries is still being added, so don't report it as
@@ -82,6 +87,7 @@ def diagnose_from_node(
         nodes=tuple(nodes),
         clock=(0.0, 0.0),
         read_error=str(status.get("unavailable") or ""),
+        processes=processes,
     )
     results = [result]
     for problem in result.problems:

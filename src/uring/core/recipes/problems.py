@@ -10,6 +10,8 @@ from uring.core.recipes.stored_json import Stored
 PREFIX = "problems/"
 PROBLEMS_MAX = 20
 """The maximum number of problems in one key."""
+PROCESSES_MAX = 200
+"""The maximum number of client processes whose problem reports are read."""
 TEXT_LENGTH = 500
 
 
