@@ -1,6 +1,7 @@
 """``replace="unless_waiting"`` always leads to a run that starts after the call."""
 
 from tests.client.jobs.test_timers import TimersTestCase
+from uring.integrations.sql.preparation import mark_duplicate
 
 MODE = {"replace": "unless_waiting"}
 
@@ -21,6 +22,45 @@ class UnlessWaitingTests(TimersTestCase):
         self.set("a", after=0, data=1)
         self.clock.run_for(2)
         self.assertEqual(self.set("a", after=0, data=2, **MODE).data, 1)
+
+    def start_job_whose_failed_attempt_commits(self):
+        """Like an atomic job whose COMMIT gets no reply.  Return the runs that took effect."""
+        committed = []
+
+        async def job(run):
+            if run.id in committed:
+                mark_duplicate(run)
+                return
+            committed.append(run.id)
+            raise OSError("no reply")
+
+        self.process().client.timers("set").start(job, retries=1, backoff=(10, 10))
+        self.set("a", after=0)
+        self.clock.run_for(2)
+        return committed
+
+    def test_request_gets_its_own_run_if_the_waiting_retry_is_skipped(self):
+        committed = self.start_job_whose_failed_attempt_commits()
+        for _ in range(2):
+            self.set("a", after=0, **MODE)
+        self.clock.run_for(60)
+        self.assertEqual((len(committed), self.stored()), (2, []))
+
+    def test_skipped_retry_without_a_request_ends_the_timer(self):
+        committed = self.start_job_whose_failed_attempt_commits()
+        self.set("a", after=0, replace=False)
+        self.clock.run_for(60)
+        self.assertEqual((len(committed), self.stored()), (1, []))
+
+    def test_retry_that_calls_the_job_serves_the_request(self):
+        self.behaviour["a"] = OSError()
+        self.worker(retries=1, backoff=(10, 10))
+        self.set("a", after=0, data=1)
+        self.clock.run_for(2)
+        self.behaviour.clear()
+        self.set("a", after=0, data=2, **MODE)
+        self.clock.run_for(30)
+        self.assertEqual((self.data_of_runs(), self.stored()), ([1, 1], []))
 
     def test_first_request_during_a_run_causes_one_more_run(self):
         self.worker(seconds=5)

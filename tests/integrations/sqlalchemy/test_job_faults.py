@@ -16,7 +16,7 @@ from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import asyncio as async_client
 from uring.client.sync import Client
-from uring.core.recipes.timers import Keys
+from uring.core.recipes.timers import Keys, Record
 from uring.integrations.sqlalchemy import AsyncDatabase, Database
 
 
@@ -110,6 +110,20 @@ class OutageTests(JobTestCase):
         with self.assertLogs("uring"):
             self.run_timers()
         self.assertEqual((self.calls, self.outcomes()), (["a"], ["succeeded", "skipped"]))
+
+    def test_request_runs_the_job_although_the_waiting_retry_is_a_duplicate(self):
+        self.timers.handler()(self.work)
+        self.timers.set(None, "a", after=0)
+        keys = Keys("reminders")
+        record = Record.decode(self.client.get(keys.timer + "a"))
+        self.run_timers()
+        # As if the worker had died between the job's commit and the timer's deletion.
+        for key, value in keys.changes("a", None, record.begin(record.due).interrupt()).items():
+            self.client.put(key, value)
+        self.timers.set(None, "a", after=0, replace="unless_waiting")
+        with self.assertLogs("uring"):
+            self.run_timers()
+        self.assertEqual(self.calls, ["a", "a"])
 
 
 @slow

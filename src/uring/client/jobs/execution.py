@@ -71,6 +71,7 @@ class Execution:
         self.began = math.inf
         self.has_ended = False
         self.is_skipped = False
+        self.is_duplicate = False
         """Whether an integration has found that the run is a duplicate, or was cancelled."""
         self.in_thread: InThread | None = None
         """The function that runs a blocking job in a thread, or None to start a new thread."""
@@ -346,7 +347,7 @@ class Execution:
         log = self._runtime.log
         if self._has_succeeded:
             self._job.stalls.unblock()
-            return Result(seconds, None, is_skipped=self.is_skipped)
+            return self._success(seconds)
         if run._loss is not None and not self._is_overdue:
             log.warn("{loss}; it will be retried", loss=run._loss, **run._log_fields)
             return LOST
@@ -366,10 +367,13 @@ class Execution:
                 log.error(f"{RUN} has exceeded its time limit", **run._log_fields)
             return self._with_retry(Result(seconds, text, exits), error)
         if error is None or describe_error(error) is None:
-            return Result(seconds, None, is_skipped=self.is_skipped)
+            return self._success(seconds)
         if (request := postponement(error)) is not None:
             return self._postpone(request, seconds)
         return self._failure(error, exits, seconds)
+
+    def _success(self, seconds: float) -> Result:
+        return Result(seconds, None, is_skipped=self.is_skipped, is_duplicate=self.is_duplicate)
 
     def _failure(self, error: BaseException, exits: bool, seconds: float) -> Result:
         failure = Result(seconds, describe_error(error), exits, traceback=describe_traceback(error))

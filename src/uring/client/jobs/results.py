@@ -24,6 +24,8 @@ class Result(NamedTuple):
     """Whether the job could not be called, for example because its database is down."""
     is_skipped: bool = False
     """Whether the job had nothing to do, because its run was a duplicate or was cancelled."""
+    is_duplicate: bool = False
+    """Whether the job was not called, because an earlier attempt of the run had committed."""
 
     @property
     def is_snoozed(self) -> bool:

@@ -36,6 +36,7 @@ class Executing(Protocol):
     began: float
     has_ended: bool
     is_skipped: bool
+    is_duplicate: bool
     in_thread: InThread | None
 
     @property

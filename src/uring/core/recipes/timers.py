@@ -163,6 +163,12 @@ class Record(Stored, frozen=True):
 
     The type is Any, so that a malformed value cannot make the whole record unreadable.
     """
+    is_requested: bool = False
+    """Whether ``replace="unless_waiting"`` has kept this one-time timer while it awaited a retry.
+
+    The caller relies on that retry to call the job.  But if an earlier attempt has committed and
+    could not record its success, the retry is skipped, and the timer needs another run.
+    """
 
     @property
     def is_recurring(self) -> bool:
@@ -260,6 +266,16 @@ class Record(Stored, frozen=True):
         if self.is_recurring and not self.attempts and self.timetable.after(now - 1) == self.due:
             return replace(self, due=now, start=now)
         return replace(self, start=now)
+
+    def note_request(self) -> Self:
+        """Record that ``replace="unless_waiting"`` has found this timer waiting."""
+        may_be_last_run = self.attempts and not self.is_recurring
+        return replace(self, is_requested=True) if may_be_last_run else self
+
+    def another_run(self, now: int) -> Self:
+        """Return this one-time timer with a new run, which has its own ID and is due at ``now``."""
+        due = max(now, self.due + 1)
+        return type(self)(self.id, due, now, self.timetable).with_options_of(self)
 
     def _with_attempts(self, attempts: int) -> Self:
         return replace(self, attempts=max(1, attempts), is_padded=not attempts)

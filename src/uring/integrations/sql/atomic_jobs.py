@@ -24,7 +24,7 @@ from uring.integrations.sql.database_errors import is_conflict, is_outage
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, atomic_while_held, confirm
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import timer_digest
-from uring.integrations.sql.preparation import begin_commit, mark_skipped, phase_of
+from uring.integrations.sql.preparation import begin_commit, mark_duplicate, mark_skipped, phase_of
 from uring.integrations.sql.table_access import has_table
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 
@@ -136,6 +136,7 @@ class AtomicJob:
                 "failed or was interrupted, and cannot be retried; see the log of that attempt"
             ) from None
         self.backend.log.warning("%s is skipped: its effect is already committed", self.run.title)
+        mark_duplicate(self.run)
         # If this attempt is a retry, the previous one committed but crashed before reporting its
         # success.  Let the retry count as that success, and mark only a first attempt as skipped.
         if self.run.attempt == 1:

@@ -39,6 +39,12 @@ def mark_skipped(run: Holder) -> None:
         execution.is_skipped = True
 
 
+def mark_duplicate(run: Holder) -> None:
+    """Record that the job was not called, because an earlier attempt of the run has committed."""
+    if (execution := _execution_of(run)) is not None:
+        execution.is_duplicate = True
+
+
 def _enter(run: Holder, phase: Phase) -> None:
     require_held(run)
     if (execution := _execution_of(run)) is not None:

@@ -218,7 +218,13 @@ class TimerModel:
     def _check_next_run(self, name, old, new):
         attempts = self.attempts[name]
         call = self._call_of(name, old.version)
-        self._require(call.every, name, "a one-off timer has got another due time")
+        if not call.every:
+            # A request for a run after it must not be served by a retry that is skipped.
+            later = [it for it in self.calls[name] if it is not call]
+            is_requested = any(each.replace == "unless_waiting" for each in later)
+            is_skipped = self._is_ordered and old.is_running
+            self._require(is_requested and is_skipped, name, "a one-off timer has another due time")
+            return
         if attempts.retried_runs or (self._is_ordered and self._later_calls(name, old.version)):
             return
         if call.missed == "all" and old.record.get("missed") == "all":

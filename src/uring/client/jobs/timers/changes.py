@@ -86,8 +86,10 @@ class TimerChange:
             return new
         # The claim may belong to an earlier timer of the same name, which ``old`` has replaced.
         is_running = claim is not None and claim.id == old.id
-        if new.id == old.id or not self._replaces(old, is_running):
+        if new.id == old.id:
             return old
+        if not self._replaces(old, is_running):
+            return old.note_request() if self.replace == UNLESS_WAITING else old
         if not new.continues(old):
             return new
         kept = old.with_options_of(new)

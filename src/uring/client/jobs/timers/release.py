@@ -228,6 +228,8 @@ def _after(begun: Record, result: Result, now: int, current: Record) -> Record |
         new = begun.postpone(retry_at)
     elif result.is_snoozed:
         new = begun.snooze(retry_at)
+    elif result.is_duplicate and begun.is_requested:
+        new = begun.another_run(now)
     else:
         new = begun.end(now, result.error, result.retry_in, result.exits)
         new = new and replace(new, traceback=result.traceback)
