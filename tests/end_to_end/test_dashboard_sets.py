@@ -18,6 +18,17 @@ TRACEBACK = """Traceback (most recent call last):
     raise error
 OSError: no route
 """
+MEASURE_LINK = """(() => {
+  const link = document.querySelector("#job-timer-list td a");
+  if (!link?.offsetHeight) return null;
+  link.scrollIntoView({ block: "center" });
+  const { x, top, bottom, height } = link.getBoundingClientRect();
+  const misses = [];
+  for (let y = Math.floor(top) + 1; y < Math.floor(bottom); y++) {
+    if (document.elementFromPoint(x + 5, y) !== link) misses.push(y);
+  }
+  return { height, misses };
+})()"""
 
 
 @slow
@@ -134,13 +145,10 @@ class SetPageTests(BrowserTestCase):
         )
         page = await self.opened(self.address)
         await page.evaluate("location.hash = '#jobs?set=mail'")
-        await page.until("(window.link = document.querySelector('#job-timer-list td a')) !== null")
-        await page.evaluate("link.scrollIntoView({block: 'center'})")
-        box = await page.evaluate("link.getBoundingClientRect().toJSON()")
-        self.assertGreater(box["height"], 30)
-        for y in range(int(box["top"]) + 1, int(box["bottom"])):
-            is_hit = await page.evaluate(f"document.elementFromPoint({box['x'] + 5}, {y}) === link")
-            self.assertTrue(is_hit, y)
+        # One script, because the page moves the link when the charts above it have loaded.
+        found = await page.until(MEASURE_LINK)
+        self.assertGreater(found["height"], 30)
+        self.assertEqual(found["misses"], [])
 
     async def test_a_set_opens_at_the_top_of_its_page(self):
         await self.start_node()
