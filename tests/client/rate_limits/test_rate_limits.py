@@ -122,6 +122,18 @@ class RateLimitTests(RateLimitTestCase):
         self.clock.run_for(5)
         self.assertEqual(self.rounded(), [0, 1, 2, 3])
 
+    def test_pause_while_the_clocks_are_compared_does_not_exceed_the_limit(self):
+        paused = self.process()
+        self.ask(paused.client.rate_limit("api", 1))
+        paused.pause(4)
+        self.clock.run_for(3.9)
+        other = self.limit()
+        self.ask(other)
+        self.clock.run_for(0.3)
+        self.ask(other)
+        self.clock.run_for(10)
+        self.assertEqual(self.rounded(), [3.9, 4.9, 5.9])
+
     def test_state_from_the_future_is_shifted_without_the_time_of_the_cluster(self):
         self.cluster.skews = []
         self.done(self.limit(skew=86400).acquire())

@@ -216,8 +216,21 @@ class Storage:
         last = self._compared_at
         now = self._runtime.seconds()
         if last is None or (now > last + RECHECK_SECONDS and self._correction()):
-            self._origin = await read_origin(self._context)
+            self._origin = await self._read_origin()
             self._compared_at = now
+
+    async def _read_origin(self) -> float | None:
+        """Like ``read_origin``, but do not mistake a late reply for a local clock that is ahead.
+
+        The reply's time is outdated by up to the request's duration, for example after a pause of
+        this process.  Correcting a good clock by that much would let callers exceed the limit.
+        """
+        asked = self._runtime.seconds()
+        origin = await read_origin(self._context)
+        answered = self._runtime.seconds()
+        own = self._runtime.wall_time() - answered
+        is_late = origin is not None and origin < own <= origin + (answered - asked)
+        return own if is_late else origin
 
     def _correction(self) -> float:
         if self._origin is None:
