@@ -12,6 +12,7 @@ STUCK_JOB = """
 import sys, time, sentry_sdk
 from sentry_sdk.transport import Transport
 from uring.client.jobs import execution
+from uring.client.jobs.timers.release import OwnRelease
 from uring.client.sync import Client
 from uring.integrations.sentry import instrument
 
@@ -23,7 +24,9 @@ class Buffered(Transport):
         print("sent:", [it["exception"]["values"][-1]["type"] for it in self.events], flush=True)
 
 sentry_sdk.init("http://key@127.0.0.1/1", transport=Buffered)
-execution.RECORD_SECONDS = float(sys.argv[2])
+execution.RECORD_SECONDS = 10  # on a busy machine, the witness must not kill the process first
+if sys.argv[2] == "unrecorded":
+    OwnRelease.queue = lambda self: None
 client = Client(sys.argv[1])
 instrument(client)
 client.timers("a").set("a", after=0)
@@ -44,16 +47,16 @@ class SdkTests(ProjectTestCase):
     def test_outbox_and_delayed_tasks_are_traced(self):
         self.manage(f"{CASES}_integrations", module="twisted.trial")
 
-    def run_stuck_job(self, record_seconds):
+    def run_stuck_job(self, failure):
         node = self.enterContext(fresh_node())
         Path(self.environment["DIRECTORY"], "stuck.py").write_text(STUCK_JOB, "utf-8")
-        return self.manage(node.endpoint, record_seconds, module="stuck", code=-signal.SIGKILL)
+        return self.manage(node.endpoint, failure, module="stuck", code=-signal.SIGKILL)
 
     def test_event_is_sent_before_a_stuck_job_kills_its_process(self):
-        self.assertIn("sent: ['TimeoutError']", self.run_stuck_job(record_seconds="30"))
+        self.assertIn("sent: ['TimeoutError']", self.run_stuck_job(failure="recorded"))
 
     def test_event_is_sent_although_the_cluster_does_not_record_the_failure_in_time(self):
-        self.assertIn("sent: ['TimeoutError']", self.run_stuck_job(record_seconds="0"))
+        self.assertIn("sent: ['TimeoutError']", self.run_stuck_job(failure="unrecorded"))
 
     def test_django_project_is_traced(self):
         self.settings["URING"]["INSTRUMENT"] = ["sentry", "opentelemetry"]
