@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from bench.cluster import NODES, Cluster, ClusterFailed
 from bench.load import key_name
@@ -84,6 +84,9 @@ def load(
     ]
     protocol = cluster.http if is_http else cluster.protocol
     figures = cluster.run_load(protocol, *options, *(["--get"] if is_get else []))
+    if not figures["rate"]:  # on a busy machine, a short load can end before it has connected
+        longer = evolve(settings, seconds=2 * settings.seconds)
+        return load(cluster, longer, connections, window, None, value, is_get, is_http)
     # Work that is left for later is part of the costs.
     cluster.settle()
     cpu, sync, syncs, elections = (new - old for new, old in zip(counters(), before, strict=True))
