@@ -16,8 +16,11 @@ import os, signal, sys, threading
 from sqlalchemy import MetaData, NullPool, create_engine
 from sqlalchemy.orm import sessionmaker
 from uring.client.sync import Client
+from uring.integrations.sql.outbox_sweeper import Sweeper
 from uring.integrations.sqlalchemy import Database
 
+# A child that is forked while another thread is inside SQLite inherits its locks.
+Sweeper._sweep = lambda self: False
 engine = create_engine(sys.argv[1], poolclass=NullPool)
 database = Database(Client(), sessionmaker(engine), MetaData())
 database.schedule(cron="0 3 1 1 *", name="yearly")(lambda run, session: None)
