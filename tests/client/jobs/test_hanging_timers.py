@@ -6,7 +6,7 @@ from tests.client.jobs.test_bad_jobs import SLEEP
 from tests.client.jobs.test_concurrency_keys import KeyedTestCase
 from tests.client.jobs.test_timers import KEYS
 from uring.client.jobs.timers import hanging_jobs
-from uring.core.recipes.problems import PREFIX, ProcessProblems
+from uring.core.recipes.problems import PREFIX
 from uring.core.recipes.timers import WorkerInfo
 
 
@@ -15,13 +15,6 @@ class HangingJobTests(KeyedTestCase):
         super().setUp()
         self.patch(hanging_jobs, "HANGING_SECONDS", 20)
         self.behaviour |= {"x/0000": SLEEP, "hangs": SLEEP}
-
-    def problems_after(self, seconds, worker):
-        """Return what the doctor is told.  The job may only be slow, so no probe must fail."""
-        self.clock.run_for(seconds)
-        self.assertEqual(worker.client.health().problems, [])
-        items = self.done(self.admin.client.page(PREFIX, None, 10)).items
-        return [each.text for item in items for each in ProcessProblems.of(item).reports]
 
     def test_job_that_blocks_its_key_is_reported_until_no_timer_waits(self):
         self.fill("x", 2)

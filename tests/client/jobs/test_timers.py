@@ -10,6 +10,7 @@ from uring.client.jobs.timers.changes import as_operations
 from uring.client.jobs.timers.due_queue import PAGE
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.problems import PREFIX, ProcessProblems
 from uring.core.recipes.timers import ClaimInfo, Entry, Keys, Record
 
 KEYS = Keys("set")
@@ -37,6 +38,13 @@ class TimersTestCase(FleetTestCase):
         operations = as_operations(changes)
         for first in range(0, len(operations), 128):
             self.done(self.admin.client.txn(then=operations[first : first + 128]))
+
+    def problems_after(self, seconds, worker):
+        """Return what the doctor is told, and check that no probe would restart ``worker``."""
+        self.clock.run_for(seconds)
+        self.assertEqual(worker.client.health().problems, [])
+        items = self.done(self.admin.client.page(PREFIX, None, 10)).items
+        return [each.text for item in items for each in ProcessProblems.of(item).reports]
 
     def stored(self):
         return [key for key in self.keys(KEYS.prefix) if not key.startswith(KEYS.worker)]

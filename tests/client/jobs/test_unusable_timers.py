@@ -4,20 +4,12 @@ from tests.client.jobs.test_bad_timers import ONCE, LoggingTestCase
 from tests.client.jobs.test_timers import KEYS
 from uring.core.keyspace.commands import Compact
 from uring.core.recipes.due_times import Timetable
-from uring.core.recipes.problems import PREFIX, ProcessProblems
 from uring.core.recipes.timers import Record
 
 MARS = Timetable(None, None, "Mars")
 
 
 class UnusableTimerTests(LoggingTestCase):
-    def problems_after(self, seconds, worker):
-        """Return what the doctor is told.  A restart would not help, so no probe must fail."""
-        self.clock.run_for(seconds)
-        self.assertEqual(worker.client.health().problems, [])
-        items = self.done(self.admin.client.page(PREFIX, None, 10)).items
-        return [each.text for item in items for each in ProcessProblems.of(item).reports]
-
     def test_timers_in_an_unknown_zone_are_reported_until_the_last_is_gone(self):
         self.store("plain", Record("id", 0, 0, MARS))
         self.store("keyed", Record("id", 1, 1, MARS, concurrency_key="x"))
