@@ -71,8 +71,9 @@ class Execution:
         self.began = math.inf
         self.has_ended = False
         self.is_skipped = False
-        self.is_duplicate = False
         """Whether an integration has found that the run is a duplicate, or was cancelled."""
+        self.is_duplicate = False
+        """Whether the job was not called, because an earlier attempt of the run had committed."""
         self.in_thread: InThread | None = None
         """The function that runs a blocking job in a thread, or None to start a new thread."""
         self.spans: Spans | None = None

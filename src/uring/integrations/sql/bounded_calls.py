@@ -56,7 +56,8 @@ class BoundedCalls:
             thread = self._thread
             # The thread is also gone in a forked child.
             if thread is None or thread.is_retired or not thread.is_alive():
-                thread = self._thread = _QueryThread(self._lock, self._release_connection)
+                thread = _QueryThread(self._lock, self._release_connection)
+                self._thread = thread
                 thread.start()
             thread.requests.put((function, answer))
         # After a failover, a query on an old connection may hang long after the database is back.

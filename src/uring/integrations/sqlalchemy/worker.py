@@ -143,7 +143,8 @@ class Worker:
                 self._waiter.add(each)
 
     async def _until_stopped(self) -> None:
-        self._waiter = waiter = Waiter(self._backend.context)
+        waiter = Waiter(self._backend.context)
+        self._waiter = waiter
         try:
             self._add_to_waiter()
             if self._is_stopping:
