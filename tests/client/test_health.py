@@ -1,11 +1,32 @@
 """client.health(), on a simulated clock."""
 
+import copy
 import gc
+import json
+import pickle
+
+from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.jobs.test_timers import TimersTestCase
-from uring.client.health import OUTAGE_SECONDS
+from uring.client.health import OUTAGE_SECONDS, Health, HealthProblem
 from uring.client.jobs.batching import RepeatableCalls
 from uring.errors import Forbidden, Unavailable
+
+
+class HealthProblemTests(SynchronousTestCase):
+    def test_copies_keep_the_text_and_the_kind(self):
+        health = Health([HealthProblem("it is down", "database")])
+        for each in copy.deepcopy(health), pickle.loads(pickle.dumps(health)):
+            self.assertEqual((each.problems, each.problems[0].kind), (["it is down"], "database"))
+        self.assertEqual(json.dumps(health.problems), '["it is down"]')
+
+    def test_plain_text_is_a_problem_of_the_worker(self):
+        health = Health(["it is stuck"])
+        self.assertEqual((health.ok, health.problems[0].kind), (False, "worker"))
+
+    def test_unknown_kind_is_refused(self):
+        error = self.assertRaises(ValueError, HealthProblem, "it is down", "db")
+        self.assertIn("database", str(error))
 
 
 class HealthTests(TimersTestCase):
@@ -17,6 +38,7 @@ class HealthTests(TimersTestCase):
         process.cut_off(60)
         self.clock.run_for(55)
         self.assertIn("no node is responding", process.client.health().problems[0])
+        self.assertEqual({each.kind for each in process.client.health().problems}, {"cluster"})
         self.clock.run_for(10)
         self.assertEqual(process.client.health().problems, [])
 
@@ -47,3 +69,4 @@ class HealthTests(TimersTestCase):
         process.client.timers("set").start(self.job(process))
         self.clock.run_for(1)
         self.assertIn("500 s ahead", process.client.health().problems[0])
+        self.assertEqual(process.client.health().problems[0].kind, "clock")

@@ -36,6 +36,25 @@ class ProblemTests(FleetTestCase):
         self.assertTrue(self.worker.client.health())
         self.assertEqual(self.findings(), [])
 
+    def test_problem_has_its_kind_in_health_and_in_the_cluster(self):
+        problem = Problem(self.worker.client._context, "the job", kind="database")
+        problem.report("cannot be called")
+        self.problem.report("is stuck", kind="outbox")
+        kinds = [each.kind for each in self.worker.client.health().problems]
+        self.assertEqual(kinds, ["database", "outbox"])
+        self.clock.run_for(1)
+        (item,) = self.done(self.admin.client.page(PREFIX, None, 10)).items
+        self.assertEqual([each.kind for each in ProcessProblems.of(item).reports], kinds)
+
+    def test_problem_that_does_not_fail_health_is_a_notice(self):
+        problem = Problem(self.worker.client._context, "it", fails_health=False, kind="divergence")
+        problem.report("went back")
+        health = self.worker.client.health()
+        self.assertEqual((health.ok, health.problems, health.notices), (True, [], ["it went back"]))
+        self.assertEqual(health.notices[0].kind, "divergence")
+        problem.resolve()
+        self.assertEqual(self.worker.client.health().notices, [])
+
     def test_lasting_problem_is_logged_once_a_minute(self):
         with capturedLogs() as events:
             for second in range(round(LOG_SECONDS) + 2):

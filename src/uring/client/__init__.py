@@ -50,7 +50,7 @@ _MODULES = {
     "rate_limits.errors": ("RateLimited",),
     "rate_limits.rate_limit": ("RateLimit",),
     "results": ("Item", "Page", "Reply", "RingNode", "Swap", "TxnResult"),
-    "health": ("Health",),
+    "health": ("Health", "HealthProblem"),
     "jobs.log_filter": ("JobLogFilter",),
     "jobs.past_run": ("PastRun",),
     "jobs.run": ("Run",),

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, Self, cast, get_args
 
-from attrs import frozen
+from attrs import evolve, field, frozen
 
 from uring.client.jobs.lifecycle import Service
 from uring.client.jobs.session import JobSession
-from uring.client.problems import reported_problems
+from uring.client.problems import current_reports
+from uring.core.recipes.problems import ProblemKind
 
 if TYPE_CHECKING:
     from uring.client.context import Context, LoopState
@@ -22,14 +23,42 @@ never make the successful call that would clear the problem.
 """
 
 
+class HealthProblem(str):
+    """A sentence that describes a problem.
+
+    :ivar kind: What is at fault: ``"cluster"``, ``"database"``, ``"outbox"``, ``"worker"``,
+        ``"clock"`` or ``"divergence"``.
+    """
+
+    kind: ProblemKind
+
+    def __new__(cls, text: str, kind: ProblemKind) -> Self:
+        if kind not in (kinds := get_args(ProblemKind)):
+            raise ValueError(f"kind must be one of {', '.join(kinds)}, not {kind!r}")
+        problem = super().__new__(cls, text)
+        problem.kind = kind
+        return problem
+
+    def __reduce__(self) -> tuple[type[Self], tuple[str, ProblemKind]]:
+        return type(self), (str(self), self.kind)
+
+
+def _with_kinds(texts: Iterable[str]) -> list[HealthProblem]:
+    return [it if isinstance(it, HealthProblem) else HealthProblem(it, "worker") for it in texts]
+
+
 @frozen
 class Health:
     """The result of :meth:`uring.client.Client.health`, which is truthy if there are no problems.
 
-    :ivar problems: A one-sentence description of each problem.
+    :ivar problems: A :class:`HealthProblem` for each problem.  Plain text gets the kind
+        ``"worker"``.
+    :ivar notices: A :class:`HealthProblem` for whatever somebody should see, although neither a
+        restart nor less traffic would help.  Notices do not affect ``ok``.
     """
 
-    problems: list[str]
+    problems: list[HealthProblem] = field(converter=_with_kinds)
+    notices: list[HealthProblem] = field(factory=list, converter=_with_kinds)
 
     @property
     def ok(self) -> bool:
@@ -42,7 +71,12 @@ class Health:
 
 def check_health(context: Context) -> Health:
     now = context.runtime.seconds()
-    return Health(list(dict.fromkeys(it for each in context.states for it in _problems(each, now))))
+    problems: list[HealthProblem] = []
+    notices: list[HealthProblem] = []
+    for state in context.states:
+        problems += _problems(state, now)
+        notices += _reported(state, fails_health=False)
+    return Health(dict.fromkeys(problems), dict.fromkeys(notices))
 
 
 def worker_health(context: Context, health: Callable[[], Health]) -> Health:
@@ -52,19 +86,27 @@ def worker_health(context: Context, health: Callable[[], Health]) -> Health:
     """
     found = health()
     if found and not any(each.transport.has_reached_cluster for each in context.states):
-        return Health(["the worker has not reached the cluster yet"])
+        problem = HealthProblem("the worker has not reached the cluster yet", "cluster")
+        return evolve(found, problems=[problem])
     return found
 
 
-def _problems(state: LoopState, now: float) -> Iterator[str]:
+def _problems(state: LoopState, now: float) -> Iterator[HealthProblem]:
     if (outage := state.transport.outage) and now < outage[0] + OUTAGE_SECONDS:
-        yield f"no node is responding: {outage[1]}"
+        yield HealthProblem(f"no node is responding: {outage[1]}", "cluster")
     for title, error in list(state.failures.items()):
-        yield f"the worker for {title} has stopped: {error}"
-    yield from reported_problems(state)
+        yield HealthProblem(f"the worker for {title} has stopped: {error}", "worker")
+    yield from _reported(state, fails_health=True)
     for each in list(state.workers):
         if isinstance(each, Service) and each._is_blocked:
-            yield f"the worker for {each._title} is waiting for jobs that ignore their time limit"
+            text = f"the worker for {each._title} is waiting for jobs that ignore their time limit"
+            yield HealthProblem(text, "worker")
     for session in list(state.resources):
         if isinstance(session, JobSession) and session.error is None and session.clock.ahead:
-            yield f"this machine's clock is {session.clock.ahead} s ahead of the cluster's"
+            text = f"this machine's clock is {session.clock.ahead} s ahead of the cluster's"
+            yield HealthProblem(text, "clock")
+
+
+def _reported(state: LoopState, *, fails_health: bool) -> Iterator[HealthProblem]:
+    for each in current_reports(state, fails_health=fails_health):
+        yield HealthProblem(f"{each.subject} {each.text}", cast(ProblemKind, each.kind))

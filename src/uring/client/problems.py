@@ -7,7 +7,14 @@ from typing import TYPE_CHECKING
 
 from uring.client.context import process_name
 from uring.client.session import Session
-from uring.core.recipes.problems import PREFIX, PROBLEMS_MAX, TEXT_LENGTH, ProcessProblems, Report
+from uring.core.recipes.problems import (
+    PREFIX,
+    PROBLEMS_MAX,
+    TEXT_LENGTH,
+    ProblemKind,
+    ProcessProblems,
+    Report,
+)
 from uring.utils.runtime.base import Cancellable
 
 if TYPE_CHECKING:
@@ -32,27 +39,37 @@ class Problem:
     :param subject: A noun phrase, such as "the outbox of the database 'default'".
     :param grace: The problem is ignored unless it is reported again after this many seconds, so
         that a single failed attempt does not fail a readiness probe.
-    :param fails_health: If False, only the log and the doctor show the problem.  Use this for a
-        suspicion, or if a restart would not help, because a liveness probe kills the process if
-        ``health()`` fails.
+    :param fails_health: If False, ``health()`` lists the problem as a notice, and stays ok.  Use
+        this for a suspicion, or if neither a restart nor less traffic would help.
+    :param kind: What is at fault.  A readiness route chooses the kinds that make it fail.
     """
 
     def __init__(
-        self, context: Context, subject: str, grace: float = 0.0, *, fails_health: bool = True
+        self,
+        context: Context,
+        subject: str,
+        grace: float = 0.0,
+        *,
+        fails_health: bool = True,
+        kind: ProblemKind = "worker",
     ) -> None:
         self.fails_health = fails_health
         self._context = context
         self._subject = subject
         self._grace = grace
+        self._kind = kind
         self._since: float | None = None
         self._logged_at = -math.inf
         self._board: _Board | None = None
 
-    def report(self, text: str, *, is_certain: bool = False) -> None:
+    def report(
+        self, text: str, *, is_certain: bool = False, kind: ProblemKind | None = None
+    ) -> None:
         """Report a failed attempt.
 
         ``text`` is appended to the subject to form a sentence, so it should read like "cannot be
-        relayed: REASON".  Pass ``is_certain=True`` to skip the grace period.
+        relayed: REASON".  Pass ``is_certain=True`` to skip the grace period, and ``kind`` if this
+        failure is not of the problem's usual kind.
         """
         runtime = self._context.runtime
         now = runtime.seconds()
@@ -65,7 +82,7 @@ class Problem:
             self._logged_at = now
             runtime.log.error("{subject} {text}", subject=self._subject, text=text)
         self._board = board = _Board.of(self._context)
-        board.change(self, Report(self._subject, text))
+        board.change(self, Report(self._subject, text, kind or self._kind))
 
     def resolve(self) -> None:
         self._since = None
@@ -85,17 +102,30 @@ class LapsingProblem:
     """
 
     def __init__(
-        self, context: Context, subject: str, grace: float = 0.0, *, fails_health: bool = True
+        self,
+        context: Context,
+        subject: str,
+        grace: float = 0.0,
+        *,
+        fails_health: bool = True,
+        kind: ProblemKind = "worker",
     ) -> None:
         self._runtime = context.runtime
-        self._problem = Problem(context, subject, grace, fails_health=fails_health)
+        self._problem = Problem(context, subject, grace, fails_health=fails_health, kind=kind)
         self._timer: Cancellable | None = None
 
-    def report(self, text: str, next_try_in: float = 0.0, is_certain: bool = False) -> None:
+    def report(
+        self,
+        text: str,
+        next_try_in: float = 0.0,
+        is_certain: bool = False,
+        *,
+        kind: ProblemKind | None = None,
+    ) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._runtime.call_later(next_try_in + LINGER_SECONDS, self.resolve)
-        self._problem.report(text, is_certain=is_certain)
+        self._problem.report(text, is_certain=is_certain, kind=kind)
 
     def resolve(self) -> None:
         if self._timer is not None:
@@ -104,9 +134,9 @@ class LapsingProblem:
             self._problem.resolve()
 
 
-def reported_problems(state: LoopState) -> list[str]:
+def current_reports(state: LoopState, *, fails_health: bool) -> list[Report]:
     board = state.shared(_Board).get(None)
-    return [f"{each.subject} {each.text}" for each in board.failures] if board else []
+    return board.select(fails_health) if board else []
 
 
 class _Board:
@@ -129,10 +159,9 @@ class _Board:
     def reports(self) -> list[Report]:
         return list(dict.fromkeys(list(self._reports.values())))
 
-    @property
-    def failures(self) -> list[Report]:
-        """The reports that make ``health()`` fail."""
-        return [report for problem, report in list(self._reports.items()) if problem.fails_health]
+    def select(self, fails_health: bool) -> list[Report]:
+        reports = list(self._reports.items())
+        return [report for problem, report in reports if problem.fails_health == fails_health]
 
     def change(self, problem: Problem, report: Report | None) -> None:
         if self._reports.get(problem) == report:

@@ -7,6 +7,7 @@ from uring.client.fencing import LockLost as LockLost
 from uring.client.groups import Group as Group
 from uring.client.groups import Member as Member
 from uring.client.health import Health as Health
+from uring.client.health import HealthProblem as HealthProblem
 from uring.client.jobs.log_filter import JobLogFilter as JobLogFilter
 from uring.client.jobs.past_run import PastRun as PastRun
 from uring.client.jobs.retry_options import GiveUp as GiveUp

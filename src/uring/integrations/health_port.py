@@ -93,7 +93,10 @@ class _Handler(BaseHTTPRequestHandler):
             self.send_error(HTTPStatus.NOT_FOUND, explain="Use /readyz or /livez")
             return
         health = probe()
-        body = json_text.encode({"ok": health.ok, "problems": health.problems})
+        answer = {"ok": health.ok, "problems": health.problems}
+        if health.notices:
+            answer["notices"] = health.notices
+        body = json_text.encode(answer)
         self.send_response(HTTPStatus.OK if health else HTTPStatus.SERVICE_UNAVAILABLE)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))

@@ -24,12 +24,14 @@ from uring.client.lease_renewal import HeldLease
 from uring.client.rate_limits.rate_limit import RateLimited, granted_limits, join_queue
 from uring.client.witness.program import MARGIN
 from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.problems import ProblemKind
 from uring.core.recipes.retry_and_crash_rules import (
     INTERRUPTED,
     INTERRUPTION,
     TIMED_OUT,
     isolation_time,
 )
+from uring.errors import UringError
 from uring.utils.runtime.base import Cancellable
 from uring.utils.runtime.thread_pool import InThread
 
@@ -354,7 +356,7 @@ class Execution:
             return LOST
         if self.phase == "preparing" and (self._is_overdue or error) and not gives_up(error):
             reason = "its database does not respond" if self._is_overdue else describe_error(error)
-            self._job.stalls.block(run, str(reason))
+            self._job.stalls.block(run, str(reason), self._obstacle(error))
             return Result(seconds, None, retry_in=_ms(FIRST_PAUSE_SECONDS), is_blocked=True)
         self._job.stalls.unblock()
         if self._is_overdue and self.phase == "committing":
@@ -372,6 +374,12 @@ class Execution:
         if (request := postponement(error)) is not None:
             return self._postpone(request, seconds)
         return self._failure(error, exits, seconds)
+
+    def _obstacle(self, error: BaseException | None) -> ProblemKind:
+        """Return what kept the job from being called."""
+        if self._runtime.has_blocking_work and not self._has_thread:
+            return "worker"
+        return "cluster" if isinstance(error, UringError) else "database"
 
     def _success(self, seconds: float) -> Result:
         return Result(seconds, None, is_skipped=self.is_skipped, is_duplicate=self.is_duplicate)

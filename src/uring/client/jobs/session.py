@@ -20,8 +20,8 @@ class JobSession(Session):
 
     def __init__(self, context: Context, folder: str, ttl: float, silent_for: float | None) -> None:
         super().__init__(context, folder, ttl, silent_for)
-        self.no_space = LapsingProblem(context, f"the worker in {folder}")
-        self._unregistered = Problem(context, f"the worker in {folder}")
+        self.no_space = LapsingProblem(context, f"the worker in {folder}", kind="cluster")
+        self._unregistered = Problem(context, f"the worker in {folder}", kind="cluster")
         self.clock = JobClock(context, self.publish_soon)
 
     def open(self, *tasks: Awaitable[None]) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from uring.client.jobs.run import RUN, Run
 from uring.client.problems import LapsingProblem
+from uring.core.recipes.problems import ProblemKind
 from uring.utils.runtime.base import Cancellable
 
 if TYPE_CHECKING:
@@ -36,7 +37,9 @@ class Stalls:
         self._on_resume = on_resume
         subject = f"the job of {title}"
         # The grace period keeps a single stale database connection from being reported.
-        self._blocked = LapsingProblem(context, subject, grace=3 * FIRST_PAUSE_SECONDS)
+        self._blocked = LapsingProblem(
+            context, subject, grace=3 * FIRST_PAUSE_SECONDS, kind="database"
+        )
         self._looping = LapsingProblem(context, subject)
         self._pause: Cancellable | None = None
         self._pause_seconds = 0.0
@@ -59,7 +62,7 @@ class Stalls:
 
     # -- jobs that cannot be called --------------------------------------------------------------
 
-    def block(self, run: Run, reason: str) -> None:
+    def block(self, run: Run, reason: str, kind: ProblemKind) -> None:
         """Pause the worker because its job could not be called.  Other runs would fail too."""
         if not self._pause_seconds:
             self._runtime.log.warn(
@@ -69,7 +72,7 @@ class Stalls:
             doubled = max(2 * self._pause_seconds, FIRST_PAUSE_SECONDS)
             self._pause_seconds = min(doubled, PAUSE_SECONDS_MAX)
             self._pause = self._runtime.call_later(self._pause_seconds, self._resume)
-        self._blocked.report(f"cannot be called: {reason}", self._pause_seconds)
+        self._blocked.report(f"cannot be called: {reason}", self._pause_seconds, kind=kind)
 
     def unblock(self) -> None:
         self._pause_seconds = 0.0

@@ -51,7 +51,7 @@ class WorkerProblems:
     def __init__(self, context: Context, name: str) -> None:
         kind = "assignments" if name.startswith(PARTITIONS_PREFIX) else "partitions"
         subject = f"the worker for {kind} {name.removeprefix(PARTITIONS_PREFIX)!r}"
-        self.joining = Problem(context, subject, GRACE_SECONDS)
-        self.releasing = Problem(context, subject, GRACE_SECONDS)
+        self.joining = Problem(context, subject, GRACE_SECONDS, kind="cluster")
+        self.releasing = Problem(context, subject, GRACE_SECONDS, kind="cluster")
         self.failing = ProblemGroup(Problem(context, subject), "keeps failing")
         self.stuck = ProblemGroup(Problem(context, subject), "has work that does not stop")

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from uring.client import Change as Change
     from uring.client import GiveUp as GiveUp
     from uring.client import Health as Health
+    from uring.client import HealthProblem as HealthProblem
     from uring.client import Item as Item
     from uring.client import JobLogFilter as JobLogFilter
     from uring.client import Leader as Leader

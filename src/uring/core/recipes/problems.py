@@ -5,6 +5,8 @@ A process's key, ``problems/LEASE``, exists only while some of its work is stuck
 
 from __future__ import annotations
 
+from typing import Literal, TypeAlias
+
 from uring.core.recipes.stored_json import Stored
 
 PREFIX = "problems/"
@@ -13,6 +15,7 @@ PROBLEMS_MAX = 20
 PROCESSES_MAX = 200
 """The maximum number of client processes whose problem reports are read."""
 TEXT_LENGTH = 500
+ProblemKind: TypeAlias = Literal["cluster", "database", "outbox", "worker", "clock", "divergence"]
 
 
 class Report(Stored, frozen=True):
@@ -20,6 +23,8 @@ class Report(Stored, frozen=True):
 
     subject: str
     text: str
+    kind: str = "worker"
+    """A :data:`ProblemKind`, or a kind of a later release.  0.6.0 neither writes nor reads it."""
 
 
 class ProcessProblems(Stored, frozen=True):

@@ -27,12 +27,13 @@ def health() -> Health:
     Returns a :class:`~uring.client.Health`, whose problems include those of this process's jobs and
     assignments.  A database that does not answer within three seconds counts as a problem.
     """
-    problems = list(client.health().problems)
+    found = client.health()
+    problems = list(found.problems)
     for alias in used_databases():
         problems += database_problems(
             DjangoBackend(alias), used_outboxes(alias), partial(_call, alias)
         )
-    return Health(problems)
+    return Health(problems, found.notices)
 
 
 def _call(alias: str, check: Callable[[], T]) -> T:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, TypeAlias
 
+from uring.client.health import HealthProblem
 from uring.client.jobs.error_text import describe_error
 from uring.integrations.sql.backend import Backend
 from uring.integrations.sql.outbox import Outbox, total_backlog
@@ -18,7 +19,9 @@ _POLL_SECONDS = 0.1
 Call: TypeAlias = Callable[[Callable[[], Any]], Any]
 
 
-def database_problems(backend: Backend, outboxes: Sequence[Outbox], call: Call) -> list[str]:
+def database_problems(
+    backend: Backend, outboxes: Sequence[Outbox], call: Call
+) -> list[HealthProblem]:
     """Return a description of each problem with the database, or an empty list if it is healthy.
 
     :param call: Runs a query with a timeout, and raises if the database takes too long.
@@ -27,24 +30,26 @@ def database_problems(backend: Backend, outboxes: Sequence[Outbox], call: Call) 
         return call(partial(_inspect, backend, outboxes)) or _delays(backend, outboxes, call)
     except Exception as error:
         reason = str(describe_error(error)).partition("\n")[0]
-        return [f"{backend.title} cannot be reached: {reason}"]
+        return [HealthProblem(f"{backend.title} cannot be reached: {reason}", "database")]
 
 
-def _inspect(backend: Backend, outboxes: Sequence[Outbox]) -> list[str]:
+def _inspect(backend: Backend, outboxes: Sequence[Outbox]) -> list[HealthProblem]:
     for outbox in outboxes:
         with outbox.backend.connect() as connection:
             for table in connection.fence_table, connection.outbox_table:
                 access = table_access(connection, table)
                 if access is not Access.WRITABLE:
-                    return [f"{table} of {backend.title} cannot be used: {access.value}"]
+                    text = f"{table} of {backend.title} cannot be used: {access.value}"
+                    return [HealthProblem(text, "database")]
     return []
 
 
-def _delays(backend: Backend, outboxes: Sequence[Outbox], call: Call) -> list[str]:
+def _delays(backend: Backend, outboxes: Sequence[Outbox], call: Call) -> list[HealthProblem]:
     size, age = call(partial(total_backlog, outboxes))
     if age < STUCK_SECONDS or not any(_is_stuck(each, call) for each in outboxes):
         return []
-    return [f"the outbox of {backend.title} is {age:.0f} s behind; waiting changes: {size}"]
+    text = f"the outbox of {backend.title} is {age:.0f} s behind; waiting changes: {size}"
+    return [HealthProblem(text, "outbox")]
 
 
 def _is_stuck(outbox: Outbox, call: Call) -> bool:

@@ -28,8 +28,8 @@ class OutboxProblems:
         self._table = table
         self._backend = table.backend
         subject = f"the outbox of {table.backend.title}"
-        self._failing = Problem(table.backend.context, subject, GRACE_SECONDS)
-        self._stuck = Problem(table.backend.context, subject, GRACE_SECONDS)
+        self._failing = Problem(table.backend.context, subject, GRACE_SECONDS, kind="outbox")
+        self._stuck = Problem(table.backend.context, subject, GRACE_SECONDS, kind="outbox")
         self._refusals: dict[str, str] = {}
         self._warned_at: dict[str, float] = {}
         self._is_closed = False

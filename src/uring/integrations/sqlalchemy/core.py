@@ -130,7 +130,8 @@ class Core:
         # The queries run in another thread, which cannot see the caller's application.
         self.backend.flask.remember()
         problems = database_problems(self.backend, self.outboxes, self._health_calls.call)
-        return Health([*self.client.health().problems, *problems])
+        found = self.client.health()
+        return Health([*found.problems, *problems], found.notices)
 
     def check_tables(self) -> None:
         with self.backend.connect() as connection:

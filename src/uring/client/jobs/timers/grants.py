@@ -86,7 +86,9 @@ class Grants:
         self._changed_lines: dict[_Line, None] = {}
         self._ready: deque[tuple[Due, _Grant | None]] = deque()
         self._tasks: dict[Task[None], None] = {}
-        self._outage = LapsingProblem(context, f"the rate limit of {title}", OUTAGE_SECONDS)
+        self._outage = LapsingProblem(
+            context, f"the rate limit of {title}", OUTAGE_SECONDS, kind="cluster"
+        )
         self._failing: str | None = None
         """The name of the rate limit that has failed last.  Only its success ends the outage."""
         self._has_work = Condition(self._runtime)
