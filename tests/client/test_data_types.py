@@ -1,10 +1,11 @@
 """``data_type`` converts between a program's own classes and the stored JSON."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
-from typing import TypedDict, get_args
-from uuid import UUID
+from typing import Annotated, Any, Literal, TypedDict, get_args
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import attrs
@@ -43,6 +44,12 @@ class DictHook(TypedDict):
 class ModelHook(pydantic.BaseModel):
     tenant: int
     url: str = ""
+
+
+@pydantic.dataclasses.dataclass
+class Refund:
+    cents: int = pydantic.Field(gt=0)
+    tries: int = pydantic.Field(default=3)
 
 
 KINDS = (Hook, AttrsHook, StructHook, DictHook, ModelHook)
@@ -157,19 +164,130 @@ class ConversionTests(SynchronousTestCase):
             error = self.assertRaises(TypeError, DataType(type(value)).to_json, value)
             self.assertIn(f"data.{place} would be read back as", str(error))
 
-    def test_subclasses_excluded_fields_and_ambiguous_times_are_accepted(self):
+    def test_value_that_would_lose_a_part_is_rejected(self):
         @dataclass
         class SignedHook(Hook):
             signature: str = ""
 
+        class SignedModel(ModelHook):
+            signature: str
+
+        class Event(pydantic.BaseModel, extra="allow"):
+            hook: ModelHook | None = None
+            body: Any = None
+            key: str = pydantic.Field("", exclude=True)
+
+        cases = [
+            (Hook, SignedHook(7, "u", "s"), "data"),
+            (DictHook, {"tenant": 7, "url": "u", "signature": "s"}, "data"),
+            (Event, Event(hook=SignedModel(tenant=7, signature="s")), "data.hook"),
+            (Event, Event(body={"sum": Decimal(1)}), "data.body['sum']"),
+            (Event, Event(body={1: 2}), "data.body"),
+            (Event, Event(body=Hook(7)), "data.body"),
+            (Event, Event(key="k"), "data.key"),
+            (Event, Event(id=UUID(int=1)), "data.id"),
+        ]
+        for kind, value, place in cases:
+            error = self.assertRaises(TypeError, DataType(kind).to_json, value)
+            self.assertIn(f"{place} would be read back as", str(error))
+
+    def test_ambiguous_time_and_unset_excluded_field_are_accepted(self):
         class Event(pydantic.BaseModel):
             sent: datetime
-            cache: int = pydantic.Field(0, exclude=True)
+            cache: UUID = pydantic.Field(default_factory=uuid4, exclude=True)
 
-        self.assertEqual(self.stored_and_read(SignedHook(7, "u", "s"), Hook), Hook(7, "u"))
         sent = datetime(2030, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
-        read = self.stored_and_read(Event(sent=sent, cache=1))
-        self.assertEqual(read.sent.timestamp(), sent.timestamp())
+        self.assertEqual(self.stored_and_read(Event(sent=sent)).sent.timestamp(), sent.timestamp())
+
+    def test_value_may_become_the_type_that_its_field_declares(self):
+        @dataclass
+        class Order:
+            id: UUID
+            tags: Sequence[str] = ()
+
+        self.assertEqual(self.stored_and_read(Order(str(UUID(int=1)))), Order(UUID(int=1), []))
+
+    def test_unknown_fields_are_ignored_by_classes_that_forbid_them(self):
+        class Model(pydantic.BaseModel, extra="forbid"):
+            tenant: int
+
+        class Struct(msgspec.Struct, forbid_unknown_fields=True):
+            tenant: int
+
+        @pydantic.dataclasses.dataclass(config={"extra": "forbid"})
+        class Validated:
+            tenant: int
+
+        for kind in Model, Struct, Validated:
+            plain = {"a": [{"tenant": 7, "added": 1, "also": {"added": 2}}]}
+            read = DataType(dict[str, list[kind]]).from_json(plain)
+            self.assertEqual(read, {"a": [kind(tenant=7)]})
+            self.assertIn("added", plain["a"][0])
+            self.assertRaises(ValueError, DataType(kind).from_json, {"tenant": "x", "added": 1})
+
+    def test_union_member_keeps_its_own_fields_beside_an_unknown_one(self):
+        class Charge(pydantic.BaseModel, extra="forbid"):
+            cents: int
+
+        class Refund(Charge):
+            reason: str
+
+        class Payment(pydantic.BaseModel, extra="allow"):
+            steps: list[Charge | Refund]
+
+        plain = {"steps": [{"cents": 1, "reason": "late", "added": 1}], "note": "kept"}
+        expected = Payment(steps=[Refund(cents=1, reason="late")], note="kept")
+        self.assertEqual(DataType(Payment).from_json(plain), expected)
+
+    def test_union_of_pydantic_classes_is_read_back(self):
+        class Paid(pydantic.BaseModel):
+            kind: Literal["paid"] = "paid"
+
+        class Sent(pydantic.BaseModel):
+            kind: Literal["sent"] = "sent"
+
+        tagged = Annotated[Paid | Sent, pydantic.Field(discriminator="kind")]
+        for kind, value in (Paid | Sent, Sent()), (tagged, Sent()), (Paid | Refund, Refund(1)):
+            self.assertEqual(self.stored_and_read(value, kind), value)
+            self.assertRaises(TypeError, DataType(kind).to_json, Hook(7))
+
+    def test_pydantic_dataclass_is_validated_wherever_it_is_nested(self):
+        @attrs.frozen
+        class Batch:
+            refunds: list[Refund]
+
+        cases = [
+            (Refund, lambda it: it, Refund(5)),
+            (dict[str, Refund], lambda it: {"a": it}, {"a": Refund(5)}),
+            (Batch, lambda it: {"refunds": [it]}, Batch([Refund(5)])),
+        ]
+        for kind, nest, expected in cases:
+            self.assertEqual(DataType(kind).from_json(nest({"cents": 5})), expected)
+            for invalid in {"cents": -5}, {}:
+                error = self.assertRaises(ValueError, DataType(kind).from_json, nest(invalid))
+                self.assertIn("cents", str(error))
+
+    def test_pydantic_dataclass_is_stored_like_other_dataclasses(self):
+        @pydantic.dataclasses.dataclass(frozen=True)
+        class Upload:
+            content: bytes
+            sent_by: str = pydantic.Field("nobody", alias="sentBy")
+
+        value = Upload(b"\xff", sentBy="ada")
+        plain = {"content": "/w==", "sent_by": "ada"}
+        self.assertEqual(DataType(Upload).to_json(value), plain)
+        self.assertEqual(DataType(Upload).from_json(plain), value)
+
+    def test_pydantic_dataclass_can_use_pydantic_types_and_convert_older_data(self):
+        @pydantic.dataclasses.dataclass
+        class Target:
+            url: pydantic.HttpUrl
+            tenants: Annotated[list[int], pydantic.BeforeValidator(lambda it: it or [])]
+
+        value = Target("https://example.org/", [])
+        self.assertEqual(self.stored_and_read(value), value)
+        older = {"url": "https://example.org/", "tenants": None}
+        self.assertEqual(DataType(Target).from_json(older), value)
 
     def test_int_is_accepted_as_a_float(self):
         self.assertEqual(self.stored_and_read(1, float), 1.0)
