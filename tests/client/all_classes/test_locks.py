@@ -111,6 +111,24 @@ class LockTests:
             self.relay.loses_answer = True
         self.assertEqual(self.keys(), [])
 
+    def test_closing_the_client_cancels_each_kind_of_wait(self):
+        def acquirers(client):
+            return [
+                client.lock("a").acquire,
+                client.lock("b", limit=2).acquire,
+                client.election("c").campaign("me").acquire,
+                client.rate_limit("d", 1, 3600).acquire,
+            ]
+
+        other = self.new_client()
+        for acquire in [*acquirers(other), other.lock("b", limit=2).acquire]:
+            acquire()
+        waits = [self.in_thread(acquire) for acquire in reversed(acquirers(self.client))]
+        self.wait_until(lambda: [len(list(other.keys(f"{it}/"))) for it in "abc"] == [2, 3, 2])
+        self.client.close()
+        for each in waits:
+            self.assertEqual(type(each.exception(WAIT_SECONDS)).__name__, "CancelledError")
+
     def test_closing_the_client_releases_its_locks(self):
         lock = self.client.lock("jobs")
         with self.assertRaises(LockLost), lock:

@@ -70,6 +70,17 @@ class LeavingTests(RateLimitTestCase):
         self.processes[0].kill()
         self.done(self.limit(rate=1 / 3600, burst=4).acquire(wait=0))
 
+    def test_closing_client_cancels_its_waiting_callers(self):
+        client = self.process().client
+        limit = client.rate_limit("api", 0.1)
+        self.done(limit.acquire())
+        callers = [self.ask(limit) for _ in range(3)]
+        self.clock.run_for(9.9)
+        self.done(client.close())
+        for each in callers:
+            self.failureResultOf(each, CancelledError)
+        self.done(self.limit(rate=0.1).acquire(wait=1))
+
     def test_callers_that_time_out_do_not_lower_the_rate(self):
         limit = self.limit(rate=10)
         for timeout in (1, 0.15):

@@ -42,7 +42,7 @@ class Waiter:
     expected: float = -math.inf
     """The estimated time at which the rate limit will allow this call."""
     slot: Slot | None = None
-    error: Exception | None = None
+    error: BaseException | None = None
     has_left: bool = False
 
     @property

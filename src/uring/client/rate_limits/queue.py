@@ -76,7 +76,7 @@ class Queue:
             while True:
                 slot = await self._until_due(waiter)
                 if not (slot.is_delayed and await self._storage.is_paused(self._name)):
-                    if await self._pace(call, slot.due + tolerance):
+                    if await self._pace(waiter, slot.due + tolerance):
                         break
                     tolerance *= 2  # otherwise, a process that is always slow never succeeds
                 waiter.slot = None
@@ -101,12 +101,13 @@ class Queue:
                 return waiter.slot
         raise waiter.error
 
-    async def _pace(self, call: Call, latest: float) -> bool:
-        """Wait until ``call`` fits the rate locally, so that late callers do not return in a burst.
+    async def _pace(self, waiter: Waiter, latest: float) -> bool:
+        """Wait until the call fits the rate locally, so that late callers do not return in a burst.
 
         Returns False if the call cannot be made by the time ``latest``.
         """
-        while True:
+        call = waiter.call
+        while waiter.error is None:
             now = self._runtime.seconds()
             before = self._returned.at_rate(now, call.interval)
             self._returned = before
@@ -116,7 +117,8 @@ class Queue:
             if time <= now + ROUNDING_SECONDS:
                 self._returned = after
                 return True
-            await self._runtime.sleep(time - now)
+            await waiter.changed.wait(time - now)
+        raise waiter.error
 
     def _leave(self, waiter: Waiter) -> None:
         waiter.has_left = True
@@ -234,5 +236,12 @@ class Queue:
         return retry_at
 
     async def _abandon(self) -> None:
-        await self._runtime.sleep(0)  # let callers that were just cancelled return their slots
+        """Cancel the waiting callers, as for a lock, and refund their slots."""
+        # With Twisted, a notified caller leaves immediately, and must not pass its slot on.
+        waiters = list(self._waiters)
+        for waiter in waiters:
+            waiter.error = self._runtime.Cancelled()
+        for waiter in waiters:
+            waiter.changed.notify()
+        await self._changed.until(lambda: not self._waiters, CLOSE_SECONDS)
         await self._changed.until(lambda: not self._unused and not self._is_in_round, CLOSE_SECONDS)
