@@ -53,6 +53,16 @@ class UringMixin(_Base):
         with _fresh_node() as self.uring_node:
             return super().run(result)
 
+    def __getstate__(self) -> object:
+        """Leave the node out when ``test --parallel`` pickles a failed subtest with its test."""
+        node = vars(self).pop("uring_node", None)
+        try:
+            state = super().__getstate__()
+            return dict(state) if isinstance(state, dict) else state
+        finally:
+            if node is not None:
+                self.uring_node = node
+
     def apply_timer_changes(self) -> None:
         """Apply the pending timer and item changes, as if the test's transaction committed.
 
