@@ -61,6 +61,7 @@ BRIDGE = (
     "uring.integrations.celery.database.rows imports django",
     "uring.integrations.celery.database.scheduler imports django",
     "uring.integrations.celery.delayed_tasks imports uring.integrations.django",
+    "uring.integrations.celery.django_project imports uring.integrations.django",
     "uring.integrations.celery.delayed_sender imports uring.integrations.django",
     "uring.integrations.celery.django_project imports django",
     "uring.integrations.celery.eager imports uring.integrations.django",

@@ -1,11 +1,11 @@
 """``send_later`` and ``cancel_later`` outside Django, with a broker in memory."""
 
 import logging
-import time
 import uuid
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from http import HTTPStatus
+from threading import Event
 from unittest import mock
 
 from celery import Celery, _state, chain, chord, current_app, group
@@ -89,14 +89,21 @@ class DelayedTests(BeatTestCase):
         self.until(lambda: not self.timers.list())
         self.assertEqual(ids, [task_id] * 4)
 
-    def test_send_that_outlasts_the_ttl_is_not_repeated_forever(self):
-        self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 0))
+    def test_send_that_outlasts_the_ttl_is_reported_and_not_duplicated(self):
+        self.patch(delayed_sender, "BACKOFF_SECONDS", (0, 60))
+        self.patch(delayed_sender, "STALLED_SECONDS", 0.01)
         self.app.conf.uring_ttl = 1
-        self.app.send_task = mock.Mock(side_effect=lambda *_, **__: time.sleep(1.5))
+        accepts = Event()
+        self.addCleanup(accepts.set)
+        self.app.send_task = mock.Mock(side_effect=lambda *_, **__: accepts.wait())
         send_later(self.remind.s(17), name="a", after=0)
-        self.start(self.app)
+        health = self.start(self.app)._configuration.client.health
+        self.until(lambda: "the broker does not respond" in " ".join(health().problems))
+        send_later(self.remind.s(18), name="b", after=0)
+        self.until(lambda: self.app.send_task.call_count > 1)
+        accepts.set()
         self.until(lambda: not self.timers.list())
-        self.app.send_task.assert_called()
+        self.assertEqual([it.args[1][0] for it in self.app.send_task.call_args_list], [17, 18])
 
     def test_tasks_of_a_canvas_keep_their_ids_when_it_is_sent_again(self):
         first, second = self.remind.si(1), self.remind.si(2)

@@ -6,9 +6,10 @@ import logging
 import math
 import sys
 import time
-from collections.abc import Iterator
+from collections import deque
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from threading import Thread
+from threading import Lock, Thread
 from typing import Any
 
 from celery import Celery
@@ -16,20 +17,28 @@ from celery.canvas import Signature
 
 from uring.client.jobs.error_text import describe_error
 from uring.client.problems import Problem
-from uring.client.sync import GiveUp, Run, Timers
+from uring.client.sync import GiveUp, Run, Snooze, Timers
 from uring.core.recipes.celery_names import delayed_tasks
 from uring.integrations.celery.broker import connect_once, is_caused_by_task
-from uring.integrations.celery.configuration import Configuration, can_use_django_client
-from uring.integrations.celery.django_project import close_old_connections
+from uring.integrations.celery.caller_context import Headers
+from uring.integrations.celery.configuration import (
+    Configuration,
+    can_use_django_client,
+    read_prefix,
+)
+from uring.integrations.celery.django_project import as_handler, close_old_connections
 from uring.integrations.celery.entry_problems import subject
 from uring.integrations.celery.producers import ReentrantProducers
 from uring.integrations.celery.scheduler_thread import STOP_SECONDS
-from uring.integrations.celery.signatures import check_arguments, decode
+from uring.integrations.celery.signatures import check_arguments, decode, decode_context
 from uring.integrations.instrumentation import quietly
 
 CONCURRENCY = 4
 """How many delayed tasks are sent at a time.  A crash can duplicate at most this many tasks."""
 BACKOFF_SECONDS = (1, 30)
+STALLED_SECONDS = 1.0
+"""How often a task is offered to the other beats while this beat's send of it hangs."""
+SENT_LATE_MAX = 1000
 
 log = logging.getLogger("celery.beat")
 
@@ -46,7 +55,10 @@ class DelayedSender:
         self._producers = ReentrantProducers.of(app)
         self._outage = Problem(configuration.client._core._context, subject(configuration))
         self._failed_at = -math.inf
-        self._sent_late: set[str] = set()
+        self._lock = Lock()
+        self._sending: set[str] = set()
+        """The IDs of the runs whose send has not returned, even if their attempt has timed out."""
+        self._sent_late = deque[str](maxlen=SENT_LATE_MAX)
         """The IDs of the runs whose task was sent after their attempt had timed out or was lost.
 
         Their next attempt must not send it again, or a send that is always slow would never end.
@@ -80,10 +92,10 @@ class DelayedSender:
         prefix, ttl, client, _ = self._configuration
         try:
             self._timers = timers = client.timers(delayed_tasks(prefix), ttl=ttl)
-            self._start_relay()
+            handler = self._handler()
             if not self._is_stopping:
                 timers.run(
-                    self._send,
+                    handler,
                     concurrency=CONCURRENCY,
                     retries=sys.maxsize,
                     backoff=BACKOFF_SECONDS,
@@ -94,42 +106,65 @@ class DelayedSender:
                 text = "beat: Cannot send the tasks of send_later without access to timers/: %s"
                 log.warning(text, describe_error(error))
 
-    def _start_relay(self) -> None:
-        try:
-            if can_use_django_client(self._app, self._configuration.client):
-                from uring.integrations.django import start_relay
+    def _handler(self) -> Callable[[Run], None]:
+        """Return the timers' job.  In Django, it skips the tasks that an outbox has cancelled."""
+        if not can_use_django_client(self._app, self._configuration.client):
+            return self._send_once
+        from uring.integrations.django import start_relay
 
-                start_relay()
+        try:
+            start_relay()
         except Exception as error:
             log.warning("beat: Cannot relay the outbox of timers: %s", describe_error(error))
+        name = delayed_tasks(read_prefix(self._app))
+        return as_handler(self._send_once, name, self._configuration.ttl)
+
+    def _send_once(self, run: Run) -> None:
+        """Send the task, unless an earlier attempt in this beat has sent it or still tries to."""
+        with self._lock:
+            if run.id in self._sent_late:
+                return
+            is_sending = run.id in self._sending
+            self._sending.add(run.id)
+        if is_sending:
+            self._report(run, "the broker does not respond")
+            raise Snooze(STALLED_SECONDS)
+        try:
+            self._send(run)
+            if not run.is_held:
+                with self._lock:
+                    self._sent_late.append(run.id)
+        finally:
+            with self._lock:
+                self._sending.remove(run.id)
 
     def _send(self, run: Run) -> None:
-        if run.id in self._sent_late:
-            return
         self._app.set_current()  # Celery's current app is thread-local.
         close_old_connections()
         try:
             signature = decode(self._app, run.data)
+            context = decode_context(run.data)
             # Check every task's arguments before sending any, so that a group is never half sent.
             check_arguments(signature)
         except Exception as error:
             raise GiveUp(describe_error(error)) from error
         log.info("Scheduler: Sending delayed task %s (%s)", run.timer, signature["task"])
         try:
-            self._publish(signature)
+            self._publish(signature, context)
         except GiveUp:
             raise
         except Exception as error:
-            self._failed_at = time.monotonic()
-            with quietly(run):
-                self._outage.report(f"cannot send delayed tasks: {describe_error(error)}")
+            self._report(run, describe_error(error))
             raise
-        if not run.is_held:
-            self._sent_late.add(run.id)
         self._outage.resolve()
 
-    def _publish(self, signature: Signature[Any]) -> None:
-        with self._producers.hold() as producer:
+    def _report(self, run: Run, reason: str | None) -> None:
+        self._failed_at = time.monotonic()
+        with quietly(run):
+            self._outage.report(f"cannot send delayed tasks: {reason}")
+
+    def _publish(self, signature: Signature[Any], context: dict[str, Headers]) -> None:
+        with self._producers.hold(context) as producer:
             connect_once(producer.connection)
             try:
                 signature.apply_async(producer=producer)

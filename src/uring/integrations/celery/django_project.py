@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from threading import Event
 from typing import Any
 
@@ -25,6 +25,23 @@ def close_old_connections() -> None:
         from django import db
 
         db.close_old_connections()
+
+
+def as_handler(function: Callable[[Any], None], name: str, ttl: float) -> Callable[[Any], None]:
+    """Return a job that calls ``function`` as ``uring_worker`` calls the handler of a timer set."""
+    from django.db import DEFAULT_DB_ALIAS
+
+    from uring.integrations.django.timer_sets import Handler, TimerSet
+
+    handler = Handler(
+        name=name,
+        function=function,
+        atomic=False,
+        using=DEFAULT_DB_ALIAS,
+        timer_set=TimerSet(name, ttl),
+        options={},
+    )
+    return handler.work
 
 
 def warn_of_database_entries(scheduled: Collection[str], stopped: Event) -> None:

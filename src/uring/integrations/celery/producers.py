@@ -9,6 +9,8 @@ from typing import Any
 
 from celery import Celery
 
+from uring.integrations.celery.caller_context import Headers
+
 
 class ReentrantProducers:
     """Wraps an app's ``producer_or_acquire`` so that a thread reuses the producer it already holds.
@@ -33,10 +35,33 @@ class ReentrantProducers:
         return self._acquire(producer or getattr(self._thread, "producer", None))
 
     @contextmanager
-    def hold(self) -> Iterator[Any]:
+    def hold(self, context: dict[str, Headers]) -> Iterator[Any]:
+        """Yield this thread's producer, which sets the headers in ``context`` by task ID."""
         with self._acquire() as producer:
-            self._thread.producer = producer
+            self._thread.producer = _ContextProducer(producer, context) if context else producer
             try:
-                yield producer
+                yield self._thread.producer
             finally:
                 self._thread.producer = None
+
+
+class _ContextProducer:
+    """Restores the caller's headers, which extensions may have replaced with beat's own context."""
+
+    def __init__(self, producer: Any, context: dict[str, Headers]) -> None:
+        self._producer = producer
+        self._context = context
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._producer, name)
+
+    def publish(self, *arguments: Any, **options: Any) -> Any:
+        if task_id := options.get("correlation_id"):  # an event has none
+            # A task that Celery adds, such as chord_unlock, gets the context of the first task.
+            stored = self._context.get(task_id, next(iter(self._context.values())))
+            headers = options["headers"]
+            headers.update(stored)
+            # Sentry nests a copy of the headers, which the worker exposes as request.headers.
+            if isinstance(headers.get("headers"), dict):
+                headers["headers"].update(stored)
+        return self._producer.publish(*arguments, **options)

@@ -117,6 +117,9 @@ class Sender:
             self._timetables = {
                 name: entries.timetable_of(it) for name, it in self._entries.items()
             }
+            self._last_sent = {
+                name: run_id for name, run_id in self._last_sent.items() if name in self._entries
+            }
             self._problems.keep_only(self._entries)
             self._wait(self._schedules.offer(self._timetables))
 

@@ -12,12 +12,16 @@ from kombu.utils.json import dumps, loads
 
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.transport import json_text
+from uring.integrations.celery.caller_context import Headers, add_headers, stored_headers
 
 log = logging.getLogger("uring.celery")
 
 
 def encode(signature: Signature[Any]) -> dict[str, Any]:
-    """Return the timer data that stores ``signature``, with an ID assigned to each task."""
+    """Return the timer data that stores ``signature``, with an ID assigned to each task.
+
+    The data's ``context`` lists the headers that were added for the caller's context, if any.
+    """
     try:
         copy = signature.app.signature(loads(dumps(signature)))
     except (TypeError, ValueError) as error:
@@ -28,11 +32,19 @@ def encode(signature: Signature[Any]) -> dict[str, Any]:
     _warn_of_changed_arguments(signature)
     _check_complete(copy)
     task_id = copy.freeze().id
-    return {"id": task_id, "signature": json_text.decode(dumps(copy).encode())}
+    plain = loads(dumps(copy))
+    context = add_headers(signature.app, plain)
+    data = {"id": task_id, "signature": json_text.decode(dumps(plain).encode())}
+    return {**data, "context": context} if context else data
 
 
 def decode(app: Celery[Any], data: Any) -> Signature[Any]:
     return app.signature(loads(json_text.encode(data["signature"])))
+
+
+def decode_context(data: Any) -> dict[str, Headers]:
+    """Return the headers that hold the caller's context, by task ID."""
+    return stored_headers(loads(json_text.encode(data["signature"])), data.get("context", []))
 
 
 def check_arguments(signature: Signature[Any]) -> None:

@@ -2,6 +2,7 @@
 
 import os
 from contextlib import suppress
+from unittest import mock
 
 from celery import Celery
 from django.db import connection, transaction
@@ -79,6 +80,24 @@ class DelayedTests(ThreadsTestCase):
                 beat.close()
                 client.close()
         self.assertEqual([(each.task, each.id) for each in world.sent], [("remind", task_id)])
+
+    def test_beat_skips_a_task_whose_cancellation_is_still_in_the_outbox(self):
+        world = World()
+        app = world.app({})
+        for name in "cancelled", "kept":
+            send_later(app.signature(name), name=name, after=0)
+        with transaction.atomic():
+            cancel_later(app, "cancelled")
+            connection.run_on_commit.clear()
+        beat = Scheduler(app)
+        try:
+            with mock.patch("uring.integrations.django.start_relay"):
+                beat.tick()
+                wait_until(lambda: not waiting())
+        finally:
+            beat.close()
+            client.close()
+        self.assertEqual([each.task for each in world.sent], ["kept"])
 
 
 def eager_task(calls):
