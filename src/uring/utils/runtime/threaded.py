@@ -10,6 +10,7 @@ import threading
 import weakref
 from collections.abc import Awaitable, Callable, Generator, Hashable
 from contextlib import AbstractContextManager
+from contextvars import Context
 from functools import partial
 from selectors import EVENT_READ
 from typing import Any, Generic, TypeVar
@@ -227,7 +228,9 @@ class ThreadedRuntime(Runtime):
         presented = self._present(holder)
 
         def call() -> Any:
-            result = work(presented)
+            # Any thread that uses the client can run the callback that starts this work, so the
+            # inherited context variables may be those of an unrelated job or request.
+            result = Context().run(work, presented)
             if inspect.iscoroutine(result):
                 result.close()
                 raise TypeError(f"{work!r} must not return a coroutine in uring.client.sync")
