@@ -21,8 +21,9 @@ class ProblemTests(AssignmentsTestCase):
         super().setUp()
         self.worker = self.cluster.client()
 
-    def assert_problem(self, text):
+    def assert_problem(self, text, kind="worker"):
         (problem,) = self.worker.health().problems
+        self.assertEqual(problem.kind, kind)
         self.assertRegex(problem, f"^the worker for assignments 'bots' .*{text}")
         self.assertIn(problem.partition(" (and ")[0], self.logged)
         self.assertEqual(len(self.keys(PREFIX)), 1)
@@ -33,18 +34,24 @@ class ProblemTests(AssignmentsTestCase):
     def read_items_by(self, read):
         self.patch(follower, "FollowedKeys", type("Keys", (FollowedKeys,), {"_read": read}))
 
-    def test_items_that_keep_failing_are_one_problem_until_they_recover_or_are_removed(self):
+    def test_items_that_keep_failing_are_one_notice_until_they_recover_or_are_removed(self):
         self.behaviours = dict.fromkeys(("acme", "other"), raising(ValueError("no")))
         self.begin("a", self.worker)
         self.add("acme", "other", "good")
         self.pass_time(2)
         self.assert_healthy()
         self.pass_time(2)
-        self.assert_problem(r"item 'acme' of 'bots': ValueError: no \(and 1 more\)")
+        self.assert_healthy()
+        (notice,) = self.worker.health().notices
+        self.assertRegex(notice, r"item 'acme' of 'bots': ValueError: no \(and 1 more\)")
+        self.assertIn(notice.partition(" (and ")[0], self.logged)
+        self.assertEqual(
+            [each.name for each in self.done(self.bots.list(failing=True))], ["acme", "other"]
+        )
         self.done(self.bots.remove("other"))
         self.behaviours.clear()
         self.pass_time(RECOVERED_SECONDS + 5)
-        self.assert_healthy()
+        self.assertEqual(self.worker.health().notices, [])
         self.flushLoggedErrors(ValueError)
 
     def test_item_beyond_the_limit_is_a_problem(self):
@@ -67,7 +74,7 @@ class ProblemTests(AssignmentsTestCase):
         self.read_items_by(raising(Forbidden("no access to assignments/")))
         self.begin("a", self.worker)
         self.pass_time(1)
-        self.assert_problem("no access to assignments/")
+        self.assert_problem("no access to assignments/", "cluster")
         self.flushLoggedErrors(Forbidden)
 
     def test_items_that_never_arrive_are_a_problem(self):
@@ -77,7 +84,7 @@ class ProblemTests(AssignmentsTestCase):
         self.read_items_by(never)
         self.begin("a", self.worker)
         self.pass_time(16)
-        self.assert_problem("its items have not arrived")
+        self.assert_problem("its items have not arrived", "cluster")
         self.stop("a")
         self.assert_healthy()
 

@@ -5,6 +5,7 @@ from functools import partial
 from twisted.internet.defer import Deferred
 
 from tests.client.partitions.test_partitions import TTL, PartitionsTestCase
+from uring.client.health import Health
 from uring.client.key_calls import KeyCalls
 from uring.client.partitions.worker import Membership
 from uring.client.watches.followed_keys import FollowedKeys
@@ -36,8 +37,14 @@ class ProblemTests(PartitionsTestCase):
         (problem,) = self.worker.health().problems
         self.assertRegex(problem, f"^the worker for partitions 'jobs' .*{text}")
 
+    def assert_notice(self, text):
+        health = self.worker.health()
+        self.assertEqual(health.problems, [])
+        (notice,) = health.notices
+        self.assertRegex(notice, f"^the worker for partitions 'jobs' .*{text}")
+
     def assert_recovered(self):
-        self.assertEqual(self.worker.health().problems, [])
+        self.assertEqual(self.worker.health(), Health([]))
 
     def test_worker_whose_token_is_refused_is_unhealthy_until_it_rejoins(self):
         self.run_worker()
@@ -63,7 +70,7 @@ class ProblemTests(PartitionsTestCase):
         self.assertEqual(self.loads(), {"a": 2})
         self.assert_recovered()
 
-    def test_work_that_keeps_failing_is_a_problem_until_it_recovers(self):
+    def test_work_that_keeps_failing_is_a_notice_until_it_recovers(self):
         failures = {0: 3, 1: 1}
 
         async def work(part):
@@ -76,7 +83,7 @@ class ProblemTests(PartitionsTestCase):
         self.pass_time(4)
         self.assert_recovered()
         self.pass_time(3)
-        self.assert_problem("partition 0 of 'jobs': KeyError: 'tenant'$")
+        self.assert_notice("partition 0 of 'jobs': KeyError: 'tenant'$")
         self.pass_time(40)
         self.assert_recovered()
         self.flushLoggedErrors(KeyError)
@@ -84,7 +91,7 @@ class ProblemTests(PartitionsTestCase):
     def test_stopped_worker_has_no_problems(self):
         self.run_worker(refusing(KeyError()))
         self.pass_time(8)
-        self.assert_problem(r"\(and 1 more\)")
+        self.assert_notice(r"\(and 1 more\)")
         self.stop("a")
         self.assert_recovered()
         self.flushLoggedErrors(KeyError)

@@ -15,7 +15,7 @@ from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
-from uring.client.partitions.worker_problems import FAILURES_REPORTED
+from uring.client.partitions.worker_problems import FAILURES_REPORTED, ProblemGroup
 from uring.client.results import Item
 from uring.core.recipes.assignments import Record
 from uring.utils.runtime.base import Runtime
@@ -107,7 +107,7 @@ class Runner:
                 await item.run(self._attempt())
                 self._fail(RETURNED)
             except _NoRoom as error:
-                self._store(str(error))
+                self._store(str(error), self._problems.full)
             except GeneratorExit:
                 raise
             except SystemExit as error:
@@ -128,6 +128,7 @@ class Runner:
         self.item._lose("the worker is stopping")
         self._stop_limits.close()
         self._problems.failing.resolve(self)
+        self._problems.full.resolve(self)
         self._problems.stuck.resolve(self)
 
     async def _attempt(self) -> None:
@@ -155,14 +156,16 @@ class Runner:
         else:
             self._work.on_error(self.item.name, error)
             self._runtime.log_error("the work on {item} has failed", error, item=title)
-        self._store(text)
+        self._store(text, self._problems.failing)
 
-    def _store(self, error: str | None) -> None:
+    def _store(self, error: str | None, group: ProblemGroup) -> None:
         if self.item._loss is not None:
             return
         self._failures += 1
+        if group is not self._problems.full:
+            self._problems.full.resolve(self)
         if self._failures >= FAILURES_REPORTED:
-            self._problems.failing.report(self, f"{self.item.title}: {error}")
+            group.report(self, f"{self.item.title}: {error}")
         if error != self._error:
             self._error = error
             self._report(error)
@@ -173,6 +176,7 @@ class Runner:
             self._error = None
             self._failures = 0
             self._problems.failing.resolve(self)
+            self._problems.full.resolve(self)
             self._report(None)
 
     def _limit_stop(self) -> None:

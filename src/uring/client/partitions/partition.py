@@ -152,9 +152,9 @@ class Partition(FencedKey):
             return
         self._on_failing(self.number, error is not None)
         if error is None:
-            self._problems.failing.resolve(self)
+            self._problems.partitions.resolve(self)
         else:
-            self._problems.failing.report(self, f"{self.title}: {error}")
+            self._problems.partitions.report(self, f"{self.title}: {error}")
 
     def release_op(self) -> dict[str, Any]:
         """Return the transaction operation that marks this partition as released.
@@ -169,7 +169,7 @@ class Partition(FencedKey):
         self._check_lease()
 
     def _lose(self, reason: str) -> None:
-        self._problems.failing.resolve(self)
+        self._problems.partitions.resolve(self)
         if self._loss is None and self._runs:
             self._limit_stop()
         super()._lose(reason)

@@ -53,5 +53,12 @@ class WorkerProblems:
         subject = f"the worker for {kind} {name.removeprefix(PARTITIONS_PREFIX)!r}"
         self.joining = Problem(context, subject, GRACE_SECONDS, kind="cluster")
         self.releasing = Problem(context, subject, GRACE_SECONDS, kind="cluster")
-        self.failing = ProblemGroup(Problem(context, subject), "keeps failing")
+        self.failing = ProblemGroup(Problem(context, subject, fails_health=False), "keeps failing")
+        """The user's work raises.  That is a failed job, and leaves the process healthy."""
+        self.unwatched = ProblemGroup(Problem(context, subject, kind="cluster"), "keeps failing")
+        """The items of a partition cannot be read."""
+        self.full = ProblemGroup(Problem(context, subject), "keeps failing")
+        """Items wait because the worker has reached ``max_items``."""
+        self.partitions = self.unwatched if kind == "assignments" else self.failing
+        """The group for a partition's failures.  In a set of items, its work is uring's own."""
         self.stuck = ProblemGroup(Problem(context, subject), "has work that does not stop")
