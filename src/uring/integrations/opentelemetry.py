@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import partial
 from typing import TYPE_CHECKING
 
 try:
@@ -17,7 +18,8 @@ except ImportError as error:
 
 import uring
 from uring.client.jobs.error_text import describe_error
-from uring.client.jobs.tracing import Attempt, Headers, SpanOutcome
+from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
+from uring.core.recipes.retry_and_crash_rules import Outcome
 from uring.integrations.instrumentation import add_tracer, context_of
 
 if TYPE_CHECKING:
@@ -61,9 +63,7 @@ class _Tracer:
         # unrelated request that used the client.
         context = propagate.extract(headers, Context())
         links = []
-        # If every run of a recurring timer joined the trace in which the timer was set, that trace
-        # would never end.  Start a new trace for each attempt, and link it to the original trace.
-        if attempt.is_recurring:
+        if attempt.starts_trace:
             origin = trace.get_current_span(context).get_span_context()
             links = [trace.Link(origin)] if origin.is_valid else []
             context = trace.set_span_in_context(trace.INVALID_SPAN, context)
@@ -72,12 +72,8 @@ class _Tracer:
         )
         return _Span(span, context, self._provider)
 
-    def report_item(self, assignments: str, item: str, error: BaseException) -> None:
-        attributes = {"uring.job": assignments, "uring.item": item}
-        started = self._tracer.start_span(assignments, Context(), attributes=attributes)
-        span = _Span(started, Context(), self._provider)
-        span.report(error)
-        span.end("failed")
+    def open_scope(self, name: str, attributes: Attributes) -> _WorkScope:
+        return _WorkScope(partial(self._tracer.start_span, name, Context(), attributes=attributes))
 
     def without_root_spans(self) -> AbstractContextManager[object]:
         if trace.get_current_span().is_recording():
@@ -86,6 +82,23 @@ class _Tracer:
         # it.  So also set the context key that tells instrumentation libraries to create no spans.
         suppressed = set_value("suppress_instrumentation", True)
         return _attached(trace.set_span_in_context(_UNSAMPLED, suppressed))
+
+
+class _WorkScope:
+    """An empty context.  Only a failure of the work gets a span."""
+
+    def __init__(self, start_span: Callable[[], trace.Span]) -> None:
+        self._start_span = start_span
+
+    def activated(self) -> AbstractContextManager[None]:
+        return _attached(Context())
+
+    quiet = activated
+
+    def report(self, error: BaseException) -> None:
+        span = _Span(self._start_span(), Context(), None)
+        span.report(error)
+        span.end("failed")
 
 
 class _Span:
@@ -108,6 +121,9 @@ class _Span:
     def end(self, outcome: SpanOutcome) -> None:
         self._span.set_attribute("uring.outcome", outcome)
         self._span.end()
+
+    def check_out(self, outcome: Outcome, retry_in: float | None) -> None:
+        """OpenTelemetry has no monitors."""
 
     def flush(self) -> None:
         provider = self._provider or trace.get_tracer_provider()

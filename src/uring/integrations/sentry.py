@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 import re
 import time
 import uuid
 import zlib
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -23,7 +25,7 @@ except ImportError as error:
     ) from error
 
 from uring.client.argument_checks import check_flag
-from uring.client.jobs.tracing import Attempt, Headers, SpanOutcome
+from uring.client.jobs.tracing import Attempt, Attributes, Headers, SpanOutcome
 from uring.integrations.instrumentation import add_tracer, context_of
 
 if TYPE_CHECKING:
@@ -33,11 +35,15 @@ if TYPE_CHECKING:
     from uring.client.base import BaseClient
     from uring.client.sync import Client
     from uring.core.recipes.due_times import Timetable
+    from uring.core.recipes.retry_and_crash_rules import Outcome
 
 __all__ = ["instrument"]
 
 FLUSH_SECONDS = 0.5
 SLUG_LENGTH = 50
+RUNTIME_MINUTES_MAX = 28 * 24 * 60
+_CAPTURED_MAX = 10
+"""How many captured exceptions a scope remembers.  The scope of an item can last for months."""
 _TRACE_HEADER = re.compile(r"([0-9a-f]{32})-([0-9a-f]{16})")
 _CHECK_IN_STATUSES = {"succeeded": "ok", "skipped": "ok", "failed": "error"}
 
@@ -81,17 +87,13 @@ class _Tracer:
             span.check_in()
         return span
 
-    def report_item(self, assignments: str, item: str, error: BaseException) -> None:
-        isolation = self._isolation_scope.fork()
-        isolation.clear_breadcrumbs()
-        isolation.set_tags({"uring.job": assignments, "uring.item": item})
-        isolation.span = None
+    def open_scope(self, name: str, attributes: Attributes) -> _Scope:
         current = self._current_scope.fork()
-        current.span = None
-        current.set_transaction_name(assignments)
-        with use_isolation_scope(isolation), use_scope(current):
+        current.set_transaction_name(name)
+        scope = _Scope(self._isolation_scope.fork(), current, attributes)
+        with scope.activated():
             sentry_sdk.new_trace()
-            _capture(error)
+        return scope
 
     @contextmanager
     def without_root_spans(self) -> Iterator[None]:
@@ -103,43 +105,16 @@ class _Tracer:
             yield
 
 
-class _Span:
-    def __init__(
-        self, isolation: Scope, current: Scope, attempt: Attempt, headers: Headers
-    ) -> None:
+class _Scope:
+    def __init__(self, isolation: Scope, current: Scope, tags: Attributes) -> None:
         self._isolation = isolation
         self._current = current
-        self._attempt = attempt
-        self._monitor: _Monitor | None = None
-        self._captured: list[BaseException] = []
+        self._captured: deque[BaseException] = deque(maxlen=_CAPTURED_MAX)
         isolation.add_event_processor(partial(_note_exception, self._captured))
         isolation.clear_breadcrumbs()
-        isolation.set_tags(attempt.attributes)
+        isolation.set_tags(tags)
         isolation.span = None
         current.span = None
-        links: list[SpanLink] = []
-        # If every run of a recurring timer joined the trace in which the timer was set, that trace
-        # would never end.  Start a new trace for each attempt, and link it to the original trace.
-        if attempt.is_recurring and (found := _TRACE_HEADER.match(headers.get("sentry-trace", ""))):
-            links.append({"trace_id": found[1], "span_id": found[2]})
-            isolation.set_tag("uring.set_in_trace", found[1])
-        attributes = {
-            "sentry.op": "queue.process",
-            "sentry.origin": "auto.queue.uring",
-            "sentry.segment.name.source": "task",
-            "messaging.destination.name": attempt.name,
-            **attempt.attributes,
-        }
-        with self.activated():
-            continue_trace({} if attempt.is_recurring else headers)
-            self._span = sentry_sdk.start_span(
-                name=attempt.name, attributes=attributes, parent_span=None, links=links
-            )
-
-    def check_in(self) -> None:
-        with self.activated():
-            self._monitor = _Monitor(self._attempt)
-            self._monitor.begin()
 
     @contextmanager
     def activated(self) -> Iterator[None]:
@@ -153,19 +128,53 @@ class _Span:
             yield
 
     def report(self, error: BaseException) -> None:
-        if any(each is error for each in self._captured):
+        if any(each is error for each in list(self._captured)):
             return
         # Sentry marks the exceptions that it has captured, and ignores them afterwards.  Clear the
         # mark, so that an exception object that is raised again in a later attempt is reported
         # again.
         vars(error).pop("_handled_by_sentry", None)
         with self.activated():
-            _capture(error)
+            event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
+            sentry_sdk.capture_event(event, hint=hint)
+
+
+class _Span(_Scope):
+    def __init__(
+        self, isolation: Scope, current: Scope, attempt: Attempt, headers: Headers
+    ) -> None:
+        super().__init__(isolation, current, attempt.attributes)
+        self._attempt = attempt
+        self._monitor: _Monitor | None = None
+        links: list[SpanLink] = []
+        if attempt.starts_trace and (found := _TRACE_HEADER.match(headers.get("sentry-trace", ""))):
+            links.append({"trace_id": found[1], "span_id": found[2]})
+            isolation.set_tag("uring.set_in_trace", found[1])
+        attributes = {
+            "sentry.op": "queue.process",
+            "sentry.origin": "auto.queue.uring",
+            "sentry.segment.name.source": "task",
+            "messaging.destination.name": attempt.name,
+            **attempt.attributes,
+        }
+        with self.activated():
+            continue_trace({} if attempt.starts_trace else headers)
+            self._span = sentry_sdk.start_span(
+                name=attempt.name, attributes=attributes, parent_span=None, links=links
+            )
+
+    def check_in(self) -> None:
+        with self.activated():
+            self._monitor = _Monitor(self._attempt)
+            self._monitor.begin()
+
+    def check_out(self, outcome: Outcome, retry_in: float | None) -> None:
+        if self._monitor is not None:
+            with self.activated():
+                self._monitor.end(outcome, retry_in)
 
     def end(self, outcome: SpanOutcome) -> None:
         with self.activated():
-            if self._monitor is not None:
-                self._monitor.end(outcome)
             self._span.set_attribute("uring.outcome", outcome)
             self._span.status = "error" if outcome == "failed" else "ok"
             self._span.end()
@@ -175,12 +184,7 @@ class _Span:
             sentry_sdk.flush(FLUSH_SECONDS)
 
 
-def _capture(error: BaseException) -> None:
-    event, hint = event_from_exception(error, mechanism={"type": "uring", "handled": False})
-    sentry_sdk.capture_event(event, hint=hint)
-
-
-def _note_exception(captured: list[BaseException], event: Event, hint: Hint) -> Event:
+def _note_exception(captured: deque[BaseException], event: Event, hint: Hint) -> Event:
     if exc_info := hint.get("exc_info"):
         captured.append(exc_info[1])
     return event
@@ -191,28 +195,39 @@ def _drop_log_event(event: Event, hint: Hint) -> Event | None:
 
 
 class _Monitor:
-    """An attempt's check-in to a Sentry cron monitor.
+    """A run's check-in to a Sentry cron monitor, which stays in progress until its last attempt.
 
-    If the run is snoozed or interrupted, the check-in stays in progress until the run is resumed
-    and finishes.
+    Sentry counts ``max_runtime`` from the latest time that the check-in was sent as in progress.
     """
 
     def __init__(self, attempt: Attempt) -> None:
         self._slug = _slug(attempt.name)
-        self._config = _monitor_config(attempt.timetable)
+        self._timetable = attempt.timetable
+        self._time_limit = attempt.time_limit
         self._began = time.monotonic()
         options = sentry_sdk.get_client().options
-        parts = (options.get("dsn"), options.get("environment"), attempt.run_id, attempt.failures)
+        parts = (options.get("dsn"), options.get("environment"), attempt.run_id)
         # The ID is deterministic, so another worker that resumes the run uses the same check-in.
         self._id = uuid.uuid5(uuid.NAMESPACE_OID, repr(parts)).hex
 
     def begin(self) -> None:
-        capture_checkin(self._slug, self._id, "in_progress", None, self._config)
+        self._send("in_progress", None, self._time_limit)
 
-    def end(self, outcome: SpanOutcome) -> None:
-        if (status := _CHECK_IN_STATUSES.get(outcome)) is not None:
-            seconds = time.monotonic() - self._began
-            capture_checkin(self._slug, self._id, status, seconds, self._config)
+    def end(self, outcome: Outcome, retry_in: float | None) -> None:
+        seconds = time.monotonic() - self._began
+        limit = self._time_limit
+        if retry_in is None:
+            if (status := _CHECK_IN_STATUSES.get(outcome)) is not None:
+                self._send(status, seconds, limit)
+        elif limit is not None and seconds + retry_in > limit:
+            self._send("in_progress", None, max(limit, retry_in))
+
+    def _send(self, status: str, duration: float | None, runtime: float | None) -> None:
+        config = _monitor_config(self._timetable)
+        if config is not None and runtime is not None:
+            # Add a minute, because Sentry rounds the start down to a whole minute.
+            config["max_runtime"] = min(math.ceil(runtime / 60) + 1, RUNTIME_MINUTES_MAX)
+        capture_checkin(self._slug, self._id, status, duration, config)
 
 
 def _slug(name: str) -> str:

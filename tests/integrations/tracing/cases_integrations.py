@@ -49,6 +49,20 @@ class OutboxTests(OutboxTestCase):
         roots = {span.name for span in self.sdks.otel_spans() if span.parent is None}
         self.assertEqual(roots, {"request"})
 
+    def test_timer_that_sets_itself_in_its_transaction_starts_a_linked_trace(self):
+        @self.timers.handler()
+        def remind(run, session):
+            if run.data:
+                self.timers.set(session, run.timer, after=0, data=run.data - 1)
+
+        self.commit(self.timers.set, "a", after=0, data=2)
+        with self.database:
+            wait_until(lambda: len(self.sdks.otel_spans("reminders")) == 3)
+        first, *later = self.sdks.otel_spans("reminders")
+        self.assertEqual([each.parent for each in later], [None, None])
+        self.assertEqual(later[0].links[0].context.span_id, first.context.span_id)
+        self.assertEqual(len({it["trace_id"] for it in self.sdks.sentry_spans("reminders")}), 3)
+
     def test_older_release_relays_and_runs_traced_timers(self):
         self.source = older_source(self)
         with request():
@@ -84,6 +98,23 @@ class AsyncOutboxTests(AsyncTestCase):
         self.assertEqual(sdks.errors(), [("OSError", origin.sentry)])
         self.assertEqual(sdks.otel_spans("reminders")[0].parent.span_id, origin.otel.span_id)
         self.assertEqual(sdks.sentry_roots(), {"request", "reminders"})
+
+    @in_loop
+    async def test_timer_that_sets_itself_starts_a_trace_across_the_greenlet(self):
+        sdks = Sdks()
+        instrument(self.client)
+
+        @self.timers.handler()
+        async def remind(run, session):
+            if run.data:
+                await self.timers.set(session, run.timer, after=0, data=0)
+
+        async def parents():
+            return [each.parent for each in sdks.otel_spans("reminders")]
+
+        async with self.database:
+            await self.timers.set(None, "a", after=0, data=1)
+            await self.until(parents, [None, None])
 
 
 class DelayedTaskTests(BeatTestCase):

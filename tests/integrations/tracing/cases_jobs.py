@@ -4,6 +4,7 @@ import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from itertools import pairwise
 from unittest import mock
 
 import sentry_sdk
@@ -15,6 +16,7 @@ from tests.integrations.tracing.sdks import Sdks, instrument, request, tracer
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.client import GiveUp, RateLimited, Snooze
 from uring.client.assignments import runner
+from uring.client.jobs.tracing import CHAIN_MAX
 from uring.client.sync import Client
 from uring.integrations import opentelemetry, sentry
 from uring.testing.node import fresh_node
@@ -88,6 +90,83 @@ class FailureTests:
         self.assertEqual(self.sdks.errors(), [("TimeoutError", origin.sentry)] * 2)
         self.assertEqual([it["status"] for it in self.sdks.sentry_spans("hooks")], ["error"] * 2)
         self.assertEqual([len(it.events) for it in self.sdks.otel_spans("hooks")], [1, 1])
+
+    def fail_after_each_has_a_user(self, start, name_of):
+        """Let two calls set their users, and fail.  Return the user of each failure, by name."""
+        sdks = Sdks()
+        instrument(getattr(self.client, "_wrapped", self.client))
+        both = threading.Barrier(2, timeout=WAIT_SECONDS)
+        failed = set()
+
+        def work(held):
+            name = name_of(held)
+            if name in failed:
+                held.wait_lost()
+                return
+            sentry_sdk.set_user({"id": name})
+            both.wait()
+            failed.add(name)
+            raise OSError(name)
+
+        start(self.flavour.work(work))
+        self.wait_until(lambda: len(sdks.sent("event")) >= 2)
+        timers = self.client.timers("hooks")
+        timers.set("a", after=0)
+        timers.start(self.flavour.work(mock.Mock(side_effect=OSError("timer"))))
+        self.wait_until(lambda: timers.get("a").failed)
+        self.flushLoggedErrors(OSError)
+        return sorted(
+            (event["exception"]["values"][-1]["value"], event.get("user", {}).get("id"))
+            for event in sdks.sent("event")
+        )
+
+    def test_each_item_has_its_own_user(self):
+        accounts = self.client.assignments("accounts", 1, grace=0)
+        accounts.add("ada")
+        accounts.add("bob")
+        users = self.fail_after_each_has_a_user(accounts.start, lambda item: item.name)
+        self.assertEqual(users, [("ada", "ada"), ("bob", "bob"), ("timer", None)])
+
+    def test_each_partition_has_its_own_user(self):
+        shards = self.client.partitions("shards", 2, grace=0)
+        users = self.fail_after_each_has_a_user(shards.start, lambda part: str(part.number))
+        self.assertEqual(users, [("0", "0"), ("1", "1"), ("timer", None)])
+
+    def traces_of_chain(self, names):
+        """Let each timer set the next one.  Return the number of each run's trace, from 0."""
+        timers, origin = self.set_in_request()
+        own = getattr(timers, "_wrapped", timers)
+        waiting = list(names)
+
+        def job(run):
+            return own.set(waiting.pop(0), after=0) if waiting else None
+
+        timers.start(job, concurrency=1)
+        self.wait_until(lambda: not waiting and not timers.list())
+        spans = self.sdks.otel_spans("hooks")
+        for before, span in pairwise(spans):
+            (cause,) = [span.parent] if span.parent else [link.context for link in span.links]
+            self.assertEqual(cause.span_id, before.context.span_id)
+        in_sentry = [span["trace_id"] for span in self.sdks.sentry_spans("hooks")]
+        self.assertEqual(in_sentry[0], origin.sentry)
+        numbers = numbered([span.context.trace_id for span in spans])
+        self.assertEqual(numbered(in_sentry), numbers)
+        return numbers
+
+    def test_timer_that_sets_itself_starts_a_linked_trace(self):
+        self.assertEqual(self.traces_of_chain("aaa"), [0, 1, 2, 3])
+
+    def test_timers_that_set_each_other_start_a_trace_in_each_round(self):
+        self.assertEqual(self.traces_of_chain("babab"), [0, 0, 1, 1, 2, 2])
+
+    def test_chain_of_different_timers_continues_a_trace_up_to_a_limit(self):
+        names = [f"page/{number}" for number in range(CHAIN_MAX + 1)]
+        self.assertEqual(self.traces_of_chain(names), [0] * CHAIN_MAX + [1, 1])
+
+
+def numbered(values):
+    distinct = list(dict.fromkeys(values))
+    return [distinct.index(each) for each in values]
 
 
 class BlockingTests(SynchronousTestCase):
@@ -223,7 +302,12 @@ class BlockingTests(SynchronousTestCase):
 
     def test_garbled_trace_is_ignored(self):
         headers = {"sentry-trace": "é", "traceparent": "00-x", "baggage": 7}
-        traces = [7, "text", {"sentry": []}, {"sentry": headers, "opentelemetry": headers}]
+        traces = [
+            7,
+            "text",
+            {"sentry": [], "uring": {"chain": 7}},
+            {"sentry": headers, "opentelemetry": headers},
+        ]
         for name, garbled in enumerate(traces):
             self.timers.set(str(name), after=0)
             record = {**self.stored(name), "trace": garbled}
@@ -258,14 +342,34 @@ class BlockingTests(SynchronousTestCase):
         self.run_all(lambda run: None)
         self.node.advance(days=366)
         sent = self.sdks.sent("check_in")
-        statuses = ["in_progress", "in_progress", "error", "in_progress", "ok"]
+        statuses = ["in_progress", "in_progress", "in_progress", "ok"]
         self.assertEqual([each["status"] for each in sent], statuses)
         identifiers = [each["check_in_id"] for each in sent]
-        self.assertEqual([identifiers.index(each) for each in identifiers], [0, 0, 0, 3, 3])
+        self.assertEqual([identifiers.index(each) for each in identifiers], [0, 0, 0, 0])
         self.assertEqual({each["monitor_slug"] for each in sent}, {"shop-export"})
         schedule = {"type": "crontab", "value": "0 3 1 1 *"}
         expected = {"schedule": schedule, "timezone": "Europe/Berlin"}
         self.assertEqual(sent[0]["monitor_config"], expected)
+
+    def check_ins_of_failing_schedule(self, error, **options):
+        """Return the status and the ``max_runtime`` of each check-in of one run."""
+        sentry.instrument(self.client, monitors=True)
+        schedule = self.client.schedule("export", cron="0 3 1 1 *", **options)
+        schedule.start(mock.Mock(side_effect=error))
+        self.node.advance(days=366)
+        self.node.advance(days=1)
+        sent = self.sdks.sent("check_in")
+        sent = [each for each in sent if each["check_in_id"] == sent[0]["check_in_id"]]
+        return [(each["status"], each["monitor_config"].get("max_runtime")) for each in sent]
+
+    def test_only_the_last_failure_is_an_error_and_the_runtime_covers_the_backoff(self):
+        options = {"retries": 1, "time_limit": 3600, "backoff": (7200, 7200)}
+        expected = [("in_progress", 61), ("in_progress", 121), ("in_progress", 61), ("error", 61)]
+        self.assertEqual(self.check_ins_of_failing_schedule(OSError, **options), expected)
+
+    def test_giving_up_is_an_error_although_retries_remain(self):
+        expected = [("in_progress", None), ("error", None)]
+        self.assertEqual(self.check_ins_of_failing_schedule(GiveUp, retries=5), expected)
 
     def test_long_names_with_the_same_beginning_have_their_own_monitors(self):
         sentry.instrument(self.client, monitors=True)

@@ -24,7 +24,7 @@ from uring.client.assignments.follower import Follower
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX, Work
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
-from uring.client.jobs.tracing import report_item
+from uring.client.jobs.tracing import WorkScopes
 from uring.client.partitions.owner_lookup import Owner
 from uring.client.partitions.partitions import Partitions
 from uring.client.partitions.worker_options import WorkerOptions
@@ -263,13 +263,14 @@ class Assignments(Generic[Data]):
         self._check_idle()
         if partitions._joining is not None:  # a Partitions object that has run cannot be reused
             partitions = self._partitions = self._new_partitions()
-        report = partial(report_item, self._context.tracers, self.name)
-        shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type, report)
+        scopes = partial(WorkScopes, self._context.tracers, self.name)
+        shared = Work(runtime, work, max_items, partitions._stop_and_exit, self._data_type, scopes)
         self._running_in = runtime.current_loop()
         self._is_running = True
         try:
             await partitions._run(
-                lambda part: Follower(self._context, self._keys, shared, part).serve(), stop_within
+                lambda part, _: Follower(self._context, self._keys, shared, part).serve(),
+                stop_within,
             )
         finally:
             self._is_running = False

@@ -13,6 +13,7 @@ from uring.client.data_types import DataType
 from uring.client.errors import InvalidValue
 from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.tracing import Attributes, WorkScopes
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.work_restarts import PAUSE_SECONDS, PAUSE_SECONDS_MAX
 from uring.client.partitions.worker_problems import FAILURES_REPORTED, ProblemGroup
@@ -45,17 +46,16 @@ class Work:
     max_items: int
     on_exit: Callable[[SystemExit], None]
     data_type: DataType
-    on_error: Callable[[str, BaseException], None]
-    """Called with the item's name and the exception, unless the item's last error was the same."""
+    open_scopes: Callable[[Attributes], WorkScopes]
     _running: int = field(default=0, init=False)
     _has_warned: bool = field(default=False, init=False)
 
-    async def call(self, item: Assignment) -> None:
+    async def call(self, item: Assignment, scopes: WorkScopes) -> None:
         if self._running >= self.max_items:
             raise self._refusal()
         self._running += 1
         try:
-            await self.runtime.call_work(self.function, item)
+            await scopes.call(self.runtime, self.function, item)
         finally:
             self._running -= 1
 
@@ -103,9 +103,10 @@ class Runner:
         runtime = self._runtime
         while item._loss is None:
             recovery = runtime.call_later(RECOVERED_SECONDS, self._recover)
+            scopes = self._work.open_scopes({"uring.item": item.name})
             try:
-                await item.run(self._attempt())
-                self._fail(RETURNED)
+                await item.run(self._attempt(scopes))
+                self._fail(scopes, RETURNED)
             except _NoRoom as error:
                 self._store(str(error), self._problems.full)
             except GeneratorExit:
@@ -117,7 +118,7 @@ class Runner:
                 if runtime.is_cancelling():
                     raise
                 if item.is_held or not isinstance(error, runtime.Cancelled | LockLost):
-                    self._fail(describe_error(error), error)
+                    self._fail(scopes, describe_error(error), error)
             finally:
                 recovery.cancel()
             backoff, self._backoff = self._backoff, min(2 * self._backoff, PAUSE_SECONDS_MAX)
@@ -131,7 +132,7 @@ class Runner:
         self._problems.full.resolve(self)
         self._problems.stuck.resolve(self)
 
-    async def _attempt(self) -> None:
+    async def _attempt(self, scopes: WorkScopes) -> None:
         if not self._is_confirmed:
             await self.item._confirm()
             self._is_confirmed = True
@@ -139,9 +140,11 @@ class Runner:
         if record is None:
             raise InvalidValue(f"{self.stored.key} has an invalid value; add the item again")
         self.item.data = self._work.data_type.from_json(record.data)
-        await self._work.call(self.item)
+        await self._work.call(self.item, scopes)
 
-    def _fail(self, text: str | None, error: BaseException | None = None) -> None:
+    def _fail(
+        self, scopes: WorkScopes, text: str | None, error: BaseException | None = None
+    ) -> None:
         """Log and store an error from the item's work.
 
         A repeat of the previous error is logged only at info level, because thousands of items may
@@ -154,8 +157,8 @@ class Runner:
         elif error is None:
             log.warn("{item} is restarted: {error}", item=title, error=text)
         else:
-            self._work.on_error(self.item.name, error)
-            self._runtime.log_error("the work on {item} has failed", error, item=title)
+            with scopes.reporting(error):
+                self._runtime.log_error("the work on {item} has failed", error, item=title)
         self._store(text, self._problems.failing)
 
     def _store(self, error: str | None, group: ProblemGroup) -> None:

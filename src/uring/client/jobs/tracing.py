@@ -5,25 +5,35 @@ An error in an SDK is only logged.  It never makes a job fail, or prevents a tim
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
-from functools import partial
+from contextvars import ContextVar
+from functools import partial, wraps
 from threading import RLock
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.retry_and_crash_rules import Outcome
+from uring.utils.runtime.base import Holder, Runtime
 from uring.utils.runtime.standard_log import StandardLog
 
 HEADERS_CHARACTERS_MAX = 1024
 """The maximum total length of the trace headers that one SDK can store with a timer."""
+CHAIN_MAX = 10
+"""How many jobs in a row can continue one trace, if each of them was set by the one before."""
 
+Attributes: TypeAlias = dict[str, str | int]
 Headers: TypeAlias = dict[str, str]
 Trace: TypeAlias = dict[str, Headers]
 """The trace context stored with a timer.  It maps each SDK's name to that SDK's headers."""
 SpanOutcome: TypeAlias = Outcome | Literal["snoozed"]
 
 _log = StandardLog()
+_OWN = "uring"
+"""The name of uring's own entry in a stored trace context."""
+_chain: ContextVar[tuple[str, ...]] = ContextVar("uring_chain", default=())
+"""In a job, the digests of the jobs that have led to it in its trace, and its own digest."""
 
 
 class Attempt(NamedTuple):
@@ -37,13 +47,16 @@ class Attempt(NamedTuple):
     """How many of the run's earlier attempts have failed."""
     concurrency_key: str | None
     timetable: Timetable
+    time_limit: float | None = None
+    starts_trace: bool = False
+    """Whether the span starts a new trace, which only links to the one in which it was set."""
 
     @property
     def is_recurring(self) -> bool:
         return self.timetable.cron is not None or self.timetable.every is not None
 
     @property
-    def attributes(self) -> dict[str, str | int]:
+    def attributes(self) -> Attributes:
         values = {
             "uring.job": self.name,
             "uring.timer": self.timer,
@@ -54,17 +67,25 @@ class Attempt(NamedTuple):
         return {name: value for name, value in values.items() if isinstance(value, str | int)}
 
 
-class Span(Protocol):
-    """One tracing SDK's span for an attempt.  Its methods may be called from different threads."""
+class Scope(Protocol):
+    """One tracing SDK's state for a piece of work.  Different threads may call its methods."""
 
     def activated(self) -> AbstractContextManager[object]:
-        """Make this the current span."""
+        """Make this the current scope."""
 
     def quiet(self) -> AbstractContextManager[object]:
         """Like :meth:`activated`, but do not let the block's log records become error events."""
 
     def report(self, error: BaseException) -> None: ...
+
+
+class Span(Scope, Protocol):
+    """The scope of an attempt, which has a span."""
+
     def end(self, outcome: SpanOutcome) -> None: ...
+
+    def check_out(self, outcome: Outcome, retry_in: float | None) -> None:
+        """Tell the schedule's monitor how the attempt has ended, and when the run continues."""
 
     def flush(self) -> None:
         """Send the SDK's buffered data, because the process is about to be killed."""
@@ -78,8 +99,8 @@ class Tracer(Protocol):
 
     def start_span(self, attempt: Attempt, headers: Headers) -> Span: ...
 
-    def report_item(self, assignments: str, item: str, error: BaseException) -> None:
-        """Report an error in the work on an assigned item.  Such long-running work has no span."""
+    def open_scope(self, name: str, attributes: Attributes) -> Scope:
+        """Return a scope for the work on an item or partition, which runs too long for a span."""
 
     def without_root_spans(self) -> AbstractContextManager[object]:
         """Return a context manager that discards new spans, unless they have an open parent."""
@@ -101,6 +122,8 @@ def current_trace(tracers: Tracers) -> Trace | None:
         with _tolerating_errors():
             if headers := _storable(tracer.current_headers()):
                 trace[name] = headers
+    if trace and (chain := _chain.get()):
+        trace[_OWN] = {"chain": " ".join(chain)}
     return trace or None
 
 
@@ -113,12 +136,6 @@ def _storable(headers: object) -> Headers:
             kept[name] = value
             room -= len(name + value)
     return kept
-
-
-def report_item(tracers: Tracers, assignments: str, item: str, error: BaseException) -> None:
-    for tracer in list(tracers.values()):
-        with _tolerating_errors():
-            tracer.report_item(assignments, item, error)
 
 
 def without_root_spans(tracers: Tracers) -> AbstractContextManager[object]:
@@ -137,14 +154,32 @@ class Spans:
 
     def __init__(self, tracers: Tracers, attempt: Attempt, trace: Any) -> None:
         self._tracers = tracers
-        self._attempt = attempt
         self._trace = trace if isinstance(trace, dict) else {}
+        chain = _stored_chain(self._trace)
+        digest = f"{zlib.crc32(ascii((attempt.name, attempt.timer)).encode()):08x}"
+        # A trace would never end if it included every run of a timer that recurs, or that is set
+        # again by its own job, whether directly, through other timers, or under ever new names.
+        starts_trace = attempt.is_recurring or digest in chain or len(chain) >= CHAIN_MAX
+        self._chain = (digest,) if starts_trace else (*chain, digest)
+        self._attempt = attempt._replace(starts_trace=starts_trace)
         self._spans: list[Span] | None = None
         self._is_reported = False
         self._lock = RLock()
 
+    def set_time_limit(self, seconds: float | None) -> None:
+        """Tell the schedule's monitor the job's time limit.  Call this before the job starts."""
+        self._attempt = self._attempt._replace(time_limit=seconds)
+
     def activated(self) -> AbstractContextManager[object]:
-        return _entered([each.activated for each in self._started()])
+        return _entered([self._in_chain, *(each.activated for each in self._started())])
+
+    @contextmanager
+    def _in_chain(self) -> Iterator[None]:
+        token = _chain.set(self._chain)
+        try:
+            yield
+        finally:
+            _chain.reset(token)
 
     def quiet(self) -> AbstractContextManager[object]:
         """Return a context manager in which log records do not become error events.
@@ -165,6 +200,11 @@ class Spans:
         if self._spans is not None:  # no spans were started if the job was never called
             self._for_each(lambda span: span.end(outcome))
 
+    def check_out(self, outcome: Outcome, retry_in_ms: int | None) -> None:
+        retry_in = None if retry_in_ms is None else retry_in_ms / 1000
+        if self._spans is not None:
+            self._for_each(lambda span: span.check_out(outcome, retry_in))
+
     def flush(self) -> None:
         self._for_each(lambda span: span.flush())
 
@@ -183,6 +223,51 @@ class Spans:
                         headers = _storable(self._trace.get(name))
                         self._spans.append(tracer.start_span(self._attempt, headers))
             return self._spans
+
+
+def _stored_chain(trace: Mapping[str, Any]) -> list[str]:
+    return _storable(trace.get(_OWN)).get("chain", "").split()
+
+
+class WorkScopes:
+    """The scopes of one call to the work on an item or partition, one for each tracing SDK.
+
+    What the work tells an SDK, such as its user, is not seen by any other work.
+    """
+
+    def __init__(self, tracers: Tracers, name: str, attributes: Attributes) -> None:
+        self._scopes: list[Scope] = []
+        for tracer in list(tracers.values()):
+            with _tolerating_errors():
+                self._scopes.append(tracer.open_scope(name, {"uring.job": name, **attributes}))
+
+    async def call(self, runtime: Runtime, work: Callable[[Any], Any], holder: Holder) -> None:
+        """Call the user's function in these scopes.  Run this in a task of its own."""
+        if not self._scopes:
+            await runtime.call_work(work, holder)
+        elif runtime.has_blocking_work:
+            await runtime.call_work(self._in_thread(work), holder)
+        else:
+            with self.activated():
+                await runtime.call_work(work, holder)
+
+    def _in_thread(self, work: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        @wraps(work)
+        def call(presented: Any) -> Any:
+            with self.activated():
+                return work(presented)
+
+        return call
+
+    def activated(self) -> AbstractContextManager[object]:
+        return _entered([each.activated for each in self._scopes])
+
+    def reporting(self, error: BaseException) -> AbstractContextManager[object]:
+        """Report ``error``, and return a context manager for logging it without a second event."""
+        for scope in self._scopes:
+            with _tolerating_errors():
+                scope.report(error)
+        return _entered([each.quiet for each in self._scopes])
 
 
 @contextmanager

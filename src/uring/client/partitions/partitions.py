@@ -14,11 +14,12 @@ from uring.client.abandoned_leases import LeaseCalls
 from uring.client.argument_checks import check_length, check_seconds, check_text, check_timeout
 from uring.client.context_managers import InLoop, end_block
 from uring.client.errors import InvalidValue, is_transient
+from uring.client.jobs.tracing import WorkScopes
 from uring.client.partitions import partition_count
 from uring.client.partitions.owner_lookup import Owner, OwnerMap
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.partition_count import check_count
-from uring.client.partitions.work_restarts import serve
+from uring.client.partitions.work_restarts import Work, serve
 from uring.client.partitions.worker import RETRY_SECONDS, Membership
 from uring.client.partitions.worker_options import WorkerOptions
 from uring.client.partitions.worker_problems import WorkerProblems
@@ -328,7 +329,7 @@ class Partitions:
         """
         self._runtime.check_work(work)
         with self._runtime.stopped_by_sigterm(self.stop):
-            await self._run(partial(self._runtime.call_work, work), stop_within)
+            await self._run(partial(self._call, work), stop_within)
 
     def start(
         self,
@@ -347,23 +348,27 @@ class Partitions:
         stop_within = check_timeout("stop_within", stop_within)
         if self._joining is not None or self._background is not None:
             raise RuntimeError("this object is in use; call client.partitions() again")
-        serve = partial(self._run, partial(self._runtime.call_work, work), stop_within)
+        serve = partial(self._run, partial(self._call, work), stop_within)
         title = f"the partitions {self.name!r}"
         self._background = BackgroundWorker(self._context, title, serve, self._interrupt)
         self._background.begin()
 
-    async def _run(
-        self, work: Callable[[Partition], Awaitable[Any]], stop_within: float | timedelta | None
+    async def _call(
+        self, work: Callable[[Partition], Any], part: Partition, scopes: WorkScopes
     ) -> None:
+        await scopes.call(self._runtime, work, part)
+
+    async def _run(self, work: Work, stop_within: float | timedelta | None) -> None:
         """Like :meth:`run`, but without handling SIGTERM.
 
         ``work`` always runs in the event loop, even in the blocking client.
         """
         stop_within = check_timeout("stop_within", stop_within)
+        scopes = partial(WorkScopes, self._context.tracers, self.name)
         async with self:
             async for part in self:
                 part.stop_within = stop_within
-                self._runtime.spawn(serve(self._runtime, part, work, self._stop_and_exit))
+                self._runtime.spawn(serve(self._runtime, part, work, scopes, self._stop_and_exit))
         if self._exit is not None:
             raise self._exit
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, TypeAlias
 
 from uring.client.fencing import LockLost
 from uring.client.jobs.error_text import describe_error
+from uring.client.jobs.tracing import Attributes, WorkScopes
 from uring.client.partitions.partition import Partition
 from uring.client.partitions.worker_problems import FAILURES_REPORTED
 from uring.utils.runtime.base import Runtime
@@ -16,15 +17,17 @@ PAUSE_SECONDS = 1.0
 PAUSE_SECONDS_MAX = 30.0
 FAILURES_MAX = 5
 """The number of consecutive failures after which the partition is offered to another worker."""
+Work: TypeAlias = Callable[[Partition, WorkScopes], Awaitable[Any]]
 
 
 async def serve(
     runtime: Runtime,
     part: Partition,
-    work: Callable[[Partition], Awaitable[Any]],
+    work: Work,
+    open_scopes: Callable[[Attributes], WorkScopes],
     on_exit: Callable[[SystemExit], None],
 ) -> None:
-    """Call ``work(part)``, and restart it for as long as this worker owns the partition."""
+    """Call ``work``, and restart it for as long as this worker owns the partition."""
     pause = PAUSE_SECONDS
     failures = 0
     recent_failures = 0
@@ -37,8 +40,9 @@ async def serve(
     while part.is_held:
         # After a failure, the work counts as recovered once it has run for PAUSE_SECONDS_MAX.
         recovered = runtime.call_later(PAUSE_SECONDS_MAX, recover) if failures else None
+        scopes = open_scopes({"uring.partition": part.number})
         try:
-            await part.run(work(part))
+            await part.run(work(part, scopes))
             pause = PAUSE_SECONDS
             failures = 0
             recover()
@@ -50,7 +54,8 @@ async def serve(
             is_stop = isinstance(error, runtime.Cancelled | LockLost) and not part.is_held
             if is_stop or runtime.is_cancelling():
                 break
-            runtime.log.failure("the work on {part} has failed", part=part.title)
+            with scopes.reporting(error):
+                runtime.log.failure("the work on {part} has failed", part=part.title)
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
             failures += 1
             recent_failures += 1

@@ -246,8 +246,17 @@ class Runner:
             self._context, lease, RUN + name, name, identity, due, attempt.attempt, claim.token
         )
         progress = Progress(state.counted_attempts, state.failures, crashes.crashes, state.snoozes)
-        execution = Execution(self._job, run, lease, progress, self._on_result)
+
+        def on_result(result: Result) -> None:
+            if execution.spans is not None:
+                execution.spans.check_out(result.outcome, result.retry_in)
+            self._result = result
+            self._changed.notify()
+
+        execution = Execution(self._job, run, lease, progress, on_result)
         execution.trace(state.timetable)
+        if execution.spans is not None:
+            execution.spans.set_time_limit(self._job.options.time_limit)
         try:
             if state.is_early and not await self._until_due(execution, attempt.due):
                 # Undo the early claim.  If this request is lost, the next process undoes it.
@@ -286,10 +295,6 @@ class Runner:
                 execution.finish()
             raise
         execution.finish()
-
-    def _on_result(self, result: Result) -> None:
-        self._result = result
-        self._changed.notify()
 
     async def _until_result(self) -> Result:
         while self._result is None:
