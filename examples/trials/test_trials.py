@@ -52,12 +52,12 @@ def test_subscriber_is_polled(web: TestClient) -> None:
     wait_until(lambda: web.get("/tenants/acme").json()["polls"])
 
 
-def test_service_is_not_ready_during_an_outage(web: TestClient, uring_node: UringNode) -> None:
+def test_service_stays_ready_in_a_cluster_outage(web: TestClient, uring_node: UringNode) -> None:
     assert web.get("/ready").status_code == 200
     with uring_node.unreachable():
         web.post("/tenants/acme/subscription")  # its relay notices the outage
         answer = web.get("/ready")
-    assert answer.status_code == 503
+    assert answer.status_code == 200
     assert "no node is responding" in answer.json()["problems"][0]
 
 

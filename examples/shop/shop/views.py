@@ -21,8 +21,10 @@ class OrderForm(forms.Form):
 
 @require_GET
 def ready(request: HttpRequest) -> JsonResponse:
-    found = health()
-    return JsonResponse({"problems": found.problems}, status=200 if found.ok else 503)
+    problems = health().problems
+    # During a cluster outage, the views that take no lock still work, so keep receiving requests.
+    is_ready = all(each.kind != "database" for each in problems)
+    return JsonResponse({"problems": problems}, status=200 if is_ready else 503)
 
 
 @require_GET

@@ -58,7 +58,9 @@ async def unavailable(request: Request, error: Unavailable) -> JSONResponse:
 @app.get("/ready")
 async def ready() -> JSONResponse:
     health = await database.health()
-    return JSONResponse({"problems": health.problems}, 200 if health.ok else 503)
+    # Requests need only the database, because their timers wait in the outbox during an outage.
+    is_ready = all(each.kind != "database" for each in health.problems)
+    return JSONResponse({"problems": health.problems}, 200 if is_ready else 503)
 
 
 @app.post("/tenants", status_code=201)
