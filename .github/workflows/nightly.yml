@@ -26,6 +26,7 @@ jobs:
           - tutorial
           - assignments
           - celery
+          - contract
           - etcd-faults
           - examples
           - failover
@@ -66,7 +67,7 @@ jobs:
       - name: Install tox and the programs that the runs start
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -qq --no-install-recommends haproxy nginx postgresql redis-server
+          sudo apt-get install -qq --no-install-recommends haproxy nginx pgbouncer postgresql redis-server
           python -m pip install tox
       - name: Run tox
         run: >-

@@ -16,8 +16,8 @@ from twisted.trial.unittest import SkipTest
 from contrib.cluster import free_ports
 from tests.support.waiting import WAIT_SECONDS
 
-_ACCOUNT = "nobody" if os.geteuid() == 0 else None
-"""PostgreSQL refuses to run as root."""
+ACCOUNT = "nobody" if os.geteuid() == 0 else None
+"""PostgreSQL and PgBouncer refuse to run as root."""
 
 
 @frozen
@@ -30,6 +30,7 @@ class Postgres:
     host: str = "127.0.0.1"
     user: str = "test"
     database: str = "postgres"
+    settings: tuple[str, ...] = ()
 
     @property
     def url(self) -> str:
@@ -43,7 +44,7 @@ class Postgres:
             text=True,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
-            user=_ACCOUNT,
+            user=ACCOUNT,
             cwd=self.directory,
             timeout=WAIT_SECONDS,
         )
@@ -62,6 +63,24 @@ class Postgres:
     def count(self, rows: str) -> int:
         return int(self.psql(f"SELECT count(*) FROM {rows}"))
 
+    def start(self) -> None:
+        options = f"-F -k {self.directory} -h {self.host} -p {self.port}"
+        options += "".join(f" -c {each}" for each in self.settings)
+        self.run("pg_ctl", "-D", "data", "-w", "-l", "log", "-o", options, "start")
+
+    def stop(self, mode: str = "immediate") -> None:
+        self.run("pg_ctl", "-D", "data", "-m", mode, "stop")
+
+    def follow(self, primary: Postgres) -> None:
+        """Start as a streaming standby of ``primary``."""
+        (self.directory / "data/standby.signal").touch()
+        with (self.directory / "data/postgresql.conf").open("a") as settings:
+            print(f"primary_conninfo = '{primary.url}'", file=settings)
+        self.start()
+
+    def promote(self) -> None:
+        self.run("pg_ctl", "-D", "data", "-w", "promote")
+
 
 def find_programs() -> Path | None:
     """Return the directory of PostgreSQL's programs, if it is installed."""
@@ -72,18 +91,33 @@ def find_programs() -> Path | None:
 @contextmanager
 def running_postgres(*settings: str) -> Iterator[Postgres]:
     """Run a server with ``settings`` such as ``max_connections=20``.  Raises SkipTest."""
+    with _without_data(settings) as server:
+        server.run("initdb", "-D", "data", "-A", "trust", "-U", server.user, "-E", "UTF8", "-N")
+        server.start()
+        try:
+            yield server
+        finally:
+            server.stop()
+
+
+@contextmanager
+def running_standby(primary: Postgres) -> Iterator[Postgres]:
+    """Run a streaming standby of ``primary``."""
+    with _without_data(primary.settings) as server:
+        server.run("pg_basebackup", "-D", "data", "-d", primary.url, "-c", "fast", "-N")
+        server.follow(primary)
+        try:
+            yield server
+        finally:
+            server.stop()
+
+
+@contextmanager
+def _without_data(settings: tuple[str, ...]) -> Iterator[Postgres]:
     programs = find_programs()
     if programs is None:
         raise SkipTest("PostgreSQL is not installed")
     with tempfile.TemporaryDirectory(prefix="postgres-") as directory:
-        if _ACCOUNT:
-            shutil.chown(directory, _ACCOUNT)
-        server = Postgres(programs, Path(directory), *free_ports(1))
-        server.run("initdb", "-D", "data", "-A", "trust", "-U", server.user, "-E", "UTF8", "-N")
-        options = f"-F -k {directory} -h {server.host} -p {server.port}"
-        options += "".join(f" -c {each}" for each in settings)
-        server.run("pg_ctl", "-D", "data", "-w", "-l", "log", "-o", options, "start")
-        try:
-            yield server
-        finally:
-            server.run("pg_ctl", "-D", "data", "-m", "immediate", "stop")
+        if ACCOUNT:
+            shutil.chown(directory, ACCOUNT)
+        yield Postgres(programs, Path(directory), *free_ports(1), settings=settings)

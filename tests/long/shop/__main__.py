@@ -7,9 +7,7 @@ No update may be lost, and each due time, reminder and receipt must have one eff
 
 import os
 import re
-import shutil
 import subprocess
-import sys
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -21,8 +19,8 @@ from tests.long.runner import Parser, none_of
 from tests.long.shop import REPORT_SECONDS
 from tests.long.shop.faults import Faults
 from tests.long.shop.processes import ask, environment, wait_for
-from tests.support.postgres import find_programs
 from tests.support.programs import python
+from tests.support.servers import install_servers
 
 CUSTOMERS, CALLERS, PAID = 3, 16, 10
 WRONG_ROWS = {
@@ -39,18 +37,6 @@ WRONG_ROWS = {
         FROM (SELECT *, until - lag(until) OVER (ORDER BY until) gap FROM shop_report) r
         WHERE gap <> interval '{REPORT_SECONDS} seconds'""",
 }
-
-
-def install_servers():
-    """Install what is missing, where apt-get can."""
-    found = {"postgresql": find_programs(), "redis-server": shutil.which("redis-server")}
-    missing = [package for package, is_there in found.items() if not is_there]
-    if missing and not (shutil.which("apt-get") and os.geteuid() == 0):
-        sys.exit(f"Install {' and '.join(missing)}, or run this as root on Debian or Ubuntu.")
-    if missing:
-        variables = os.environ | {"DEBIAN_FRONTEND": "noninteractive"}
-        for command in (["update"], ["install", "--yes", "--no-install-recommends", *missing]):
-            subprocess.run(["apt-get", "-qq", *command], env=variables, check=True)
 
 
 class Shop:
@@ -138,5 +124,5 @@ if __name__ == "__main__":
     parser.add_argument("--requests", type=int, default=1000, help="orders to place [1000]")
     parser.add_argument("--due-times", type=int, default=200, help="of the report, at least [200]")
     asked = parser.parse_args()
-    install_servers()
+    install_servers("postgresql", "redis-server")
     run_deployed(["shop"], lambda _, site: checks(site, asked.requests, asked.due_times))

@@ -1,0 +1,1 @@
+"""The application under test.  It runs in processes of its own, and executes the tests' steps."""

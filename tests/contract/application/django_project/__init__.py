@@ -1,0 +1,1 @@
+"""The settings and models of the Django project."""
