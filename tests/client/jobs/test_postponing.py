@@ -156,6 +156,7 @@ class TimerTests(ScriptedTestCase):
         self.start()
         self.clock.run_for(stalls.SLOW_SECONDS + 2)
         self.assertIn("waiting for its database for 10 s", self.problems()[0])
+        self.assertEqual(self.problems()[0].kind, "database")
         self.clock.run_for(6)
         self.assertEqual(self.problems(), [])
 

@@ -14,8 +14,10 @@ from sqlalchemy import MetaData
 from contrib.cluster import free_ports
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.integrations.sqlalchemy.support import Base
 from tests.support.probes import probe
 from tests.support.waiting import TEST_SECONDS, WAIT_SECONDS, wait_until
+from uring.client.assignments import runner
 from uring.client.sync import Client
 from uring.integrations import health_port
 from uring.integrations.sql import bounded_calls, health
@@ -46,6 +48,7 @@ class BlockingTests(OutboxTestCase):
         self.sql("UPDATE uring_outbox SET created = created - 60000")
         [problem] = self.database.health().problems
         self.assertRegex(problem, r"outbox of the database is \d+ s behind")
+        self.assertEqual(problem.kind, "outbox")
         self.relay()
         self.assertTrue(self.database.health())
 
@@ -84,6 +87,29 @@ class BlockingTests(OutboxTestCase):
         self.sql("DROP TABLE uring_outbox")
         [problem] = self.database.health().problems
         self.assertIn("uring_outbox", problem)
+        self.assertEqual(problem.kind, "database")
+
+    def test_item_that_failed_in_an_outage_of_the_database_is_only_a_notice(self):
+        self.patch(runner, "PAUSE_SECONDS", 0.01)
+        self.patch(runner, "RECOVERED_SECONDS", TEST_SECONDS)
+        accounts = self.database.assignments("accounts", count=1)
+        self.addCleanup(Base.metadata.remove, Base.metadata.tables["uring_item_outbox"])
+        Base.metadata.create_all(self.engine)
+
+        @accounts.handler
+        def poll(account):
+            with account.transaction():
+                pass
+            account.wait_lost()
+
+        with self.assertLogs("uring"), self.database:
+            self.sql("ALTER TABLE uring_fence RENAME TO away")
+            accounts.add(None, "a")
+            wait_until(lambda: self.client.health().notices)
+            self.assertIn("database", [each.kind for each in self.database.health().problems])
+            self.sql("ALTER TABLE away RENAME TO uring_fence")
+            wait_until(self.database.health)
+            self.assertIn("item 'a'", self.database.health().notices[0])
 
     def test_hanging_database_is_reported_and_asked_only_once(self):
         calls = []
