@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
+from enum import Enum
 from typing import Annotated, Any, Literal, TypedDict, get_args
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
@@ -198,6 +199,15 @@ class ConversionTests(SynchronousTestCase):
 
         sent = datetime(2030, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
         self.assertEqual(self.stored_and_read(Event(sent=sent)).sent.timestamp(), sent.timestamp())
+
+    def test_default_of_a_model_that_uses_enum_values_is_accepted(self):
+        class Plan(Enum):
+            FREE = 1
+
+        class Account(pydantic.BaseModel, use_enum_values=True):
+            plan: Plan = Plan.FREE
+
+        self.assertEqual(self.stored_and_read(Account()).plan, 1)
 
     def test_value_may_become_the_type_that_its_field_declares(self):
         @dataclass

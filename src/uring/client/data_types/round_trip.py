@@ -37,8 +37,7 @@ def check_unchanged(value: Any, restored: Any, place: str) -> None:
         # A generic model equals its parametrized form, which is a subclass.
         is_same = type(value) is type(restored) or value == restored
         for name in names if is_same else ():
-            parts = getattr(value, name, None), getattr(restored, name, None)
-            check_unchanged(*parts, f"{place}.{name}")
+            check_unchanged(_field(value, name), _field(restored, name), f"{place}.{name}")
     elif isinstance(value, dict) and isinstance(restored, dict):
         is_same = value.keys() <= restored.keys()
         for key in value if is_same else ():
@@ -55,6 +54,14 @@ def check_unchanged(value: Any, restored: Any, place: str) -> None:
             f"{place} would be read back as {restored!r:.100}, not {value!r:.100}; change the "
             "data_type, so that JSON preserves the value"
         )
+
+
+def _field(value: Any, name: str) -> Any:
+    part = getattr(value, name, None)
+    # With use_enum_values, pydantic replaces each member with its value, except in a default.
+    if isinstance(part, Enum) and getattr(value, "model_config", {}).get("use_enum_values"):
+        return part.value
+    return part
 
 
 def _is_named(sequence: object) -> bool:
