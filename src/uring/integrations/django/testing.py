@@ -51,17 +51,11 @@ class UringMixin(_Base):
     def run(self, result: TestResult | None = None) -> TestResult | None:
         """Run the test with a new, empty node as ``self.uring_node``."""
         with _fresh_node() as self.uring_node:
-            return super().run(result)
-
-    def __getstate__(self) -> object:
-        """Leave the node out when ``test --parallel`` pickles a failed subtest with its test."""
-        node = vars(self).pop("uring_node", None)
-        try:
-            state = super().__getstate__()
-            return dict(state) if isinstance(state, dict) else state
-        finally:
-            if node is not None:
-                self.uring_node = node
+            try:
+                return super().run(result)
+            finally:
+                # After a failed subtest, test --parallel pickles the finished test case.
+                del self.uring_node
 
     def apply_timer_changes(self) -> None:
         """Apply the pending timer and item changes, as if the test's transaction committed.

@@ -39,10 +39,10 @@ class MixinTests(UringMixin, TestCase):
     def test_another_fresh_node(self):
         self.assert_fresh(2)
 
-    def test_case_can_be_pickled_for_the_parallel_runner(self):
-        node = self.uring_node
-        self.assertEqual(pickle.loads(pickle.dumps(self)).id(), self.id())
-        self.assertIs(self.uring_node, node)
+    def test_finished_case_can_be_pickled_for_the_parallel_runner(self):
+        case = MixinTests("test_another_fresh_node")
+        case.run()
+        self.assertEqual(pickle.loads(pickle.dumps(case)).id(), case.id())
 
     def test_timer_of_a_view(self):
         self.client.post("/order")
