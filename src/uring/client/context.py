@@ -80,6 +80,11 @@ class Context:
         self._http = http
         self.timeout = configuration.timeout
         self.uses_witness = True
+        self.reuses_threads = True
+        """Whether one thread can run several blocking jobs in turn, which is faster.
+
+        The integrations turn this off, because frameworks keep state such as the tenant by thread.
+        """
         self.job_hooks: list[Callable[[Any], Any]] = []
         self.tracers: dict[str, Any] = {}
         """The installed tracers, such as "sentry", by name; see ``jobs/tracing.py``."""

@@ -14,6 +14,8 @@ from uring.integrations.sql.preparation import (
     begin_preparation,
     end_preparation,
     mark_skipped,
+    note_answer,
+    note_disconnect,
 )
 
 
@@ -48,6 +50,9 @@ class ScriptedTestCase(TimersTestCase):
 
     def problems(self):
         return self.running.client.health().problems
+
+    def notices(self):
+        return self.running.client.health().notices
 
 
 class TimerTests(ScriptedTestCase):
@@ -96,7 +101,7 @@ class TimerTests(ScriptedTestCase):
         self.act = act
         self.start()
         self.clock.run_for(15)
-        self.assertIn("several calls under the rate limit 'crm'", self.problems()[0])
+        self.assertIn("several calls under the rate limit 'crm'", self.notices()[0])
 
     def test_job_that_cannot_be_called_waits_and_is_reported(self):
         async def act(run):
@@ -160,14 +165,54 @@ class TimerTests(ScriptedTestCase):
         self.clock.run_for(6)
         self.assertEqual(self.problems(), [])
 
+    def test_silent_preparation_gives_its_run_back_without_using_an_attempt(self):
+        async def act(run):
+            begin_preparation(run)
+            if len(self.runs) == 1:
+                await run._runtime.sleep(3600)
+            end_preparation(run)
+
+        self.act = act
+        self.start(max_attempts=1)
+        self.clock.run_for(3 * stalls.SLOW_SECONDS)
+        self.assertEqual((len(self.runs), self.outcomes()), (2, ["succeeded"]))
+
+    def test_preparation_whose_database_answers_keeps_waiting(self):
+        async def act(run):
+            begin_preparation(run)
+            for _ in range(20):
+                await run._runtime.sleep(2)
+                note_answer(run)
+            end_preparation(run)
+
+        self.act = act
+        self.start()
+        self.clock.run_for(35)
+        self.assertEqual([each.kind for each in self.problems()], ["worker"])
+        self.clock.run_for(10)
+        self.assertEqual((len(self.runs), self.outcomes()), (1, ["succeeded"]))
+
+    def test_third_disconnect_in_a_row_counts_as_a_failure(self):
+        script = iter(["disconnect", "disconnect", "deadlock", *["disconnect"] * 3])
+
+        async def act(run):
+            if next(script) == "deadlock" or note_disconnect(run):
+                raise RolledBack(0.1)
+            raise OSError
+
+        self.act = act
+        self.start()
+        self.clock.run_for(10)
+        self.assertEqual(self.outcomes(), ["interrupted"] * 5 + ["failed"])
+
     def test_rollbacks_use_up_no_attempts_and_are_reported(self):
         self.raise_in_turn(*[RolledBack(2) for _ in range(7)])
         self.start(max_attempts=1)
         self.clock.run_for(14)
-        self.assertIn("keeps starting again", self.problems()[0])
+        self.assertIn("keeps starting again", self.notices()[0])
         self.clock.run_for(problems.LINGER_SECONDS + 2)
         self.assertEqual(self.outcomes(), ["interrupted"] * 7 + ["succeeded"])
-        self.assertEqual((self.runs[-1], self.problems()), ((8, 15), []))
+        self.assertEqual((self.runs[-1], self.notices()), ((8, 15), []))
 
     def test_skipped_run_is_not_shown_as_succeeded(self):
         async def act(run):

@@ -26,6 +26,7 @@ from uring.client.witness.program import MARGIN
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.problems import ProblemKind
 from uring.core.recipes.retry_and_crash_rules import (
+    DISCONNECTS_EXCUSED,
     INTERRUPTED,
     INTERRUPTION,
     TIMED_OUT,
@@ -50,6 +51,7 @@ class Progress(NamedTuple):
     failures: int
     crashes: int
     snoozes: int
+    disconnects: int
 
 
 class Execution:
@@ -71,11 +73,15 @@ class Execution:
         self.run = run
         self.phase: Phase = "running"
         self.began = math.inf
+        self.heard_at = math.inf
+        """When the attempt began, or when its database last answered during the preparation."""
         self.has_ended = False
         self.is_skipped = False
         """Whether an integration has found that the run is a duplicate, or was cancelled."""
         self.is_duplicate = False
         """Whether the job was not called, because an earlier attempt of the run had committed."""
+        self.is_disconnected = False
+        """Whether an integration has found that the job's database connection was lost."""
         self.in_thread: InThread | None = None
         """The function that runs a blocking job in a thread, or None to start a new thread."""
         self.spans: Spans | None = None
@@ -110,9 +116,8 @@ class Execution:
         """
         run = self.run
         if tracers := run._context.tracers:
-            failures = self._progress.failures
             attempt = Attempt(
-                run.name, run.timer, run.id, run.attempt, failures, run.concurrency_key, timetable
+                run.name, run.timer, run.id, run.attempt, run.concurrency_key, timetable
             )
             self.spans = Spans(tracers, attempt, stored)
 
@@ -137,6 +142,7 @@ class Execution:
         if self._job.is_interrupted or error is not None:
             self.run._lose("its process is stopping")
         self.began = self._runtime.seconds()
+        self.heard_at = self.began
         self._job.stalls.watch()
         if self._job.options.time_limit:
             self.restart_clock()
@@ -215,6 +221,15 @@ class Execution:
     @property
     def has_time_left(self) -> bool:
         return self._deadline == math.inf or self._runtime.seconds() < self._deadline
+
+    @property
+    def excuses_disconnect(self) -> bool:
+        return self._progress.disconnects < DISCONNECTS_EXCUSED
+
+    def abandon(self) -> None:
+        """End a preparation that hangs as if its time limit had passed, to give the run back."""
+        self._deadline = self._runtime.seconds()
+        self.check()
 
     def restart_clock(self) -> None:
         """Restart the job's time limit from now.  This method is thread-safe."""
@@ -338,6 +353,10 @@ class Execution:
     def _deliver(self, result: Result) -> None:
         if self.spans is not None:
             self.spans.end("snoozed" if result.is_snoozed else result.outcome)
+        if self.is_disconnected and not result.is_blocked:
+            result = result._replace(disconnects=self._progress.disconnects + 1)
+        elif result.is_blocked and self._progress.disconnects:  # the job was not even called
+            result = result._replace(disconnects=self._progress.disconnects)
         self._on_result(result)
 
     def _result(self, error: BaseException | None, exits: bool, seconds: float) -> Result | None:

@@ -26,6 +26,8 @@ class Result(NamedTuple):
     """Whether the job had nothing to do, because its run was a duplicate or was cancelled."""
     is_duplicate: bool = False
     """Whether the job was not called, because an earlier attempt of the run had committed."""
+    disconnects: int = 0
+    """The number of consecutive attempts, up to this one, that lost their database connection."""
 
     @property
     def is_snoozed(self) -> bool:

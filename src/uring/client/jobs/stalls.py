@@ -18,6 +18,12 @@ PAUSE_SECONDS_MAX = 5.0
 """The maximum pause in a worker's exponential backoff while its job cannot be called."""
 SLOW_SECONDS = 10.0
 """How long an attempt may wait for its database before that is reported as a problem."""
+SILENT_TIMEOUTS = 1.5
+"""After this many client timeouts without an answer from its database, an attempt is abandoned.
+
+The integrations' statements have deadlines of their own.  This one covers what they cannot
+interrupt, such as connecting, and a pool's check of a dead connection.
+"""
 RESTARTS_MAX = 5
 """How many times a run may restart from the beginning before that is reported as a problem."""
 LOGGED_SNOOZES = (100, 1000, 10_000, 100_000)
@@ -35,12 +41,13 @@ class Stalls:
     ) -> None:
         self._runtime = context.runtime
         self._on_resume = on_resume
+        self._silent_seconds = SILENT_TIMEOUTS * max(context.timeout, SLOW_SECONDS)
         subject = f"the job of {title}"
         # The grace period keeps a single stale database connection from being reported.
         self._blocked = LapsingProblem(
             context, subject, grace=3 * FIRST_PAUSE_SECONDS, kind="database"
         )
-        self._looping = LapsingProblem(context, subject)
+        self._looping = LapsingProblem(context, subject, fails_health=False)
         self._pause: Cancellable | None = None
         self._pause_seconds = 0.0
         self._runs = runs
@@ -91,12 +98,17 @@ class Stalls:
         self._watchdog = None
         now = self._runtime.seconds()
         executions = filter(None, (run._execution for run in self._runs))
-        waits = [
-            now - it.began for it in executions if it.phase == "preparing" and not it.has_ended
-        ]
+        preparing = [it for it in executions if it.phase == "preparing" and not it.has_ended]
+        waits = [now - it.began for it in preparing]
         if (longest := max(waits, default=0.0)) > SLOW_SECONDS / 2:
             text = f"cannot be called: it has been waiting for its database for {longest:.0f} s"
-            self._blocked.report(text, SLOW_SECONDS, is_certain=True)
+            # A database that still answers is fine: the attempt waits for another one's row.
+            is_silent = any(now - it.heard_at > SLOW_SECONDS / 2 for it in preparing)
+            kind: ProblemKind = "database" if is_silent else "worker"
+            self._blocked.report(text, SLOW_SECONDS, is_certain=True, kind=kind)
+        for each in preparing:
+            if now > each.heard_at + self._silent_seconds:
+                each.abandon()
         if self._runs:
             self.watch()
 
@@ -113,7 +125,7 @@ class Stalls:
             )
 
     def note_restart(self, run: Run, restarts: int, seconds: float, reason: str) -> None:
-        """Report a health problem if ``run`` has restarted too often.
+        """Report a notice if ``run`` has restarted too often.
 
         ``seconds`` is the delay until the next restart.
         """

@@ -43,7 +43,6 @@ class Attempt(NamedTuple):
     timer: str | None
     run_id: str
     number: int
-    failures: int
     """How many of the run's earlier attempts have failed."""
     concurrency_key: str | None
     timetable: Timetable

@@ -36,6 +36,11 @@ ISOLATION_MS = 60_000
 """The maximum time for which an attempt that runs in isolation keeps other jobs from starting.  The
 time doubles with each further crash."""
 ISOLATION_MS_MAX = 3_600_000
+DISCONNECTS_EXCUSED = 2
+"""How many consecutive attempts can lose their database connection without counting as failures.
+
+A failover is no fault of the job, but a job that breaks its connection every time must give up.
+"""
 HANGING_SECONDS = 300
 """How long a timer's job without a time limit may run before it is suspected of hanging."""
 

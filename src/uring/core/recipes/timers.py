@@ -169,6 +169,8 @@ class Record(Stored, frozen=True):
     The caller relies on that retry to call the job.  But if an earlier attempt has committed and
     could not record its success, the retry is skipped, and the timer needs another run.
     """
+    disconnects: int = 0
+    """The number of consecutive attempts of the current run that lost their database connection."""
 
     @property
     def is_recurring(self) -> bool:
@@ -241,7 +243,7 @@ class Record(Stored, frozen=True):
     def retry(self, now: int) -> Self:
         """Make the failed run due at ``now``.  Return ``self`` if no run has failed."""
         if self.failed:
-            again = replace(self, failed=False, uncounted=self.attempts)
+            again = replace(self, failed=False, uncounted=self.attempts, disconnects=0)
         elif self.error is not None and self.attempts:  # the run is already waiting for a retry
             return replace(self, start=now) if self.start > now else self
         elif self.failed_due is not None:
@@ -305,7 +307,7 @@ class Record(Stored, frozen=True):
         # start time then, so that it does not jump ahead of other timers that are waiting.
         start = self._after_pause(max(due, now), now)
         failed_due = None if self.error is None else self.due
-        fresh = replace(self, attempts=0, failures=0, uncounted=0, snoozes=0)
+        fresh = replace(self, attempts=0, failures=0, uncounted=0, snoozes=0, disconnects=0)
         return replace(fresh, due=due, start=start, failed_due=failed_due)
 
     def _after_pause(self, time: int, now: int) -> int:

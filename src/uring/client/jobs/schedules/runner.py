@@ -245,7 +245,13 @@ class Runner:
         run = Run(
             self._context, lease, RUN + name, name, identity, due, attempt.attempt, claim.token
         )
-        progress = Progress(state.counted_attempts, state.failures, crashes.crashes, state.snoozes)
+        progress = Progress(
+            state.counted_attempts,
+            state.failures,
+            crashes.crashes,
+            state.snoozes,
+            state.disconnects,
+        )
 
         def on_result(result: Result) -> None:
             if execution.spans is not None:
@@ -346,16 +352,23 @@ class Runner:
         ended = attempt.started + round(result.seconds * 1000)
         retry_at = None if result.retry_in is None else ended + result.retry_in
         no_crash = replace(crashes, not_before=retry_at or 0, is_over=True)
+
+        def counted(current: State) -> State:
+            return evolve(current, disconnects=result.disconnects)
+
         if result.is_interrupted:
             interrupted = evolve(attempt, error=result.error)
             past = PastAttempt(**asdict(interrupted), traceback=result.traceback)
             writes = [*put_history(self.name, state, past), *self._put_crashes(no_crash)]
-            await claim.release(State.interrupt, lambda _: writes, needs_lease=True)
+            await claim.release(
+                lambda it: counted(it).interrupt(), lambda _: writes, needs_lease=True
+            )
             return
         if result.is_snoozed:
             change = State.postpone if result.is_blocked else State.snooze
             pause = no_crash if result.is_blocked else replace(no_crash, crashes=0)
-            await claim.release(change, lambda _: self._put_crashes(pause), needs_lease=True)
+            writes = [*self._put_crashes(pause)]
+            await claim.release(lambda it: change(counted(it)), lambda _: writes, needs_lease=True)
             return
         attempt = evolve(attempt, ended=ended, error=result.error)
         is_noted = self._crashes_key in self._worker.keys or rules.is_last(state.counted_attempts)
@@ -374,5 +387,5 @@ class Runner:
             return history
 
         await claim.release(
-            lambda current: current.end(attempt, retry_at is not None, retry_at), also
+            lambda it: counted(it).end(attempt, retry_at is not None, retry_at), also
         )

@@ -139,10 +139,12 @@ class Claim(Step):
         run.data = data
         run._data_type = state.data_type
         run.concurrency_key = info.concurrency_key
-        progress = Progress(begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes)
+        progress = Progress(
+            begun.counted_attempts, begun.failures, begun.crashes, begun.snoozes, begun.disconnects
+        )
         execution = Execution(state.job, run, lease, progress, partial(release.queue_result, begun))
         execution.trace(begun.timetable, begun.trace)
-        execution.in_thread = state.threads.run
+        execution.in_thread = state.in_thread
         release.execution = execution
         self._execution = execution
         if lease is not state.session.lease:

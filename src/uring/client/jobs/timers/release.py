@@ -221,6 +221,7 @@ class OwnRelease(Release):
 def _after(begun: Record, result: Result, now: int, current: Record) -> Record | None:
     """Return the timer's record after an attempt, or None if the timer should be deleted."""
     retry_at = 0 if result.retry_in is None else now + result.retry_in
+    begun = replace(begun, disconnects=result.disconnects)
     new: Record | None
     if result.is_interrupted:
         new = begun.interrupt(retry_at)

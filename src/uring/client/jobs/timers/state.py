@@ -15,7 +15,7 @@ from uring.client.jobs.timers.pausing import PauseFollower
 from uring.client.jobs.timers.selection import Selection
 from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.core.recipes.timers import Keys
-from uring.utils.runtime.thread_pool import ReusedThreads
+from uring.utils.runtime.thread_pool import InThread
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -30,7 +30,7 @@ class WorkerState:
     session: JobSession
     selection: Selection
     exchange: Exchange
-    threads: ReusedThreads
+    in_thread: InThread
     data_type: DataType
     pause: PauseFollower
     unusable: UnusableTimers

@@ -38,7 +38,7 @@ from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.timer_history import keep_of
 from uring.core.recipes.timers import ClaimInfo, Keys, WorkerInfo
 from uring.utils.runtime.base import Condition
-from uring.utils.runtime.thread_pool import ReusedThreads
+from uring.utils.runtime.thread_pool import InThread, ReusedThreads
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -67,10 +67,12 @@ class TimerWorker(JobSession):
         self._process = process_name()
         self._numbers = count(1)
         self._exchange = Exchange(self, self._note_news)
-        threads = ReusedThreads(self.runtime._run_in_thread)
+        in_thread: InThread = self.runtime._run_in_thread
+        if context.reuses_threads:
+            in_thread = ReusedThreads(in_thread).run
         self._unusable = UnusableTimers(context, self.clock, name)
         self._selection = Selection(
-            context, self, name, limits, self._unusable, threads.run, self._note_news
+            context, self, name, limits, self._unusable, in_thread, self._note_news
         )
         self._pause = PauseFollower(context, keys, self._note_news)
         self._shared = WorkerState(
@@ -81,7 +83,7 @@ class TimerWorker(JobSession):
             self,
             self._selection,
             self._exchange,
-            threads,
+            in_thread,
             data_type,
             self._pause,
             self._unusable,

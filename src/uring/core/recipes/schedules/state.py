@@ -94,6 +94,8 @@ class State:
     """Whether the current attempt is postponed, to start again at ``Crashes.not_before``."""
     snoozes: int = 0
     """How many times the job has snoozed the current run."""
+    disconnects: int = 0
+    """The number of consecutive attempts of the current run that lost their database connection."""
 
     @classmethod
     def decode(cls, value: str | bytes) -> Self:
@@ -202,7 +204,7 @@ class State:
         state = evolve(self, is_early=False, is_snoozed=False, last=ended, retry_at=retry_at)
         if is_retried:
             return evolve(state, current=ended, failures=self.failures + 1)
-        return evolve(state, current=None, failures=0, uncounted=0, snoozes=0)
+        return evolve(state, current=None, failures=0, uncounted=0, snoozes=0, disconnects=0)
 
     def interrupt(self) -> Self:
         """Record that the process handed the attempt back, for example to shut down."""
