@@ -112,12 +112,13 @@ class DelayedSender:
             return self._send_once
         from uring.integrations.django import start_relay
 
+        name = delayed_tasks(read_prefix(self._app))
+        handler = as_handler(self._send_once, name, self._configuration.ttl)
         try:
             start_relay()
         except Exception as error:
             log.warning("beat: Cannot relay the outbox of timers: %s", describe_error(error))
-        name = delayed_tasks(read_prefix(self._app))
-        return as_handler(self._send_once, name, self._configuration.ttl)
+        return handler
 
     def _send_once(self, run: Run) -> None:
         """Send the task, unless an earlier attempt in this beat has sent it or still tries to."""

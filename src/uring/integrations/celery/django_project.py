@@ -31,14 +31,14 @@ def as_handler(function: Callable[[Any], None], name: str, ttl: float) -> Callab
     """Return a job that calls ``function`` as ``uring_worker`` calls the handler of a timer set."""
     from django.db import DEFAULT_DB_ALIAS
 
-    from uring.integrations.django.timer_sets import Handler, TimerSet
+    from uring.integrations.django.timer_sets import Handler, timers
 
     handler = Handler(
         name=name,
         function=function,
         atomic=False,
         using=DEFAULT_DB_ALIAS,
-        timer_set=TimerSet(name, ttl),
+        timer_set=timers(name, ttl=ttl),
         options={},
     )
     return handler.work

@@ -21,8 +21,9 @@ from uring.integrations.django.backend import (
 )
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_json, aware_times_in_queries
+from uring.integrations.django.databases import item_sets
 from uring.integrations.django.lazy_client import client, context
-from uring.integrations.django.outbox import change_set, use_items
+from uring.integrations.django.outbox import change_set
 from uring.integrations.sql.item_backend import outbox_name
 from uring.integrations.sql.item_changes import rows_to_add, rows_to_remove
 from uring.integrations.sql.item_service import (
@@ -175,7 +176,8 @@ def assignments(
     :param options: The options of :meth:`uring.client.sync.Client.assignments`, such as ``count``
         and ``ttl``, except ``value``.
     """
-    use_items(using)
+    if isinstance(name, str):  # the first use of the set reports any other name
+        item_sets[using].add(name)
     return AssignmentSet(name, data_type, using, options)
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from attrs import frozen
@@ -15,8 +15,11 @@ from django.db.transaction import TransactionManagementError
 
 from uring.client.jobs.tracing import without_root_spans
 from uring.integrations.django.configuration import keep_days, name_prefix
+from uring.integrations.django.databases import bypass_pool, relayed_sets
+from uring.integrations.django.job_connections import release
 from uring.integrations.django.lazy_client import context
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
+from uring.integrations.sql.forks import delaying_forks
 
 log = logging.getLogger("uring.django")
 _PARAMETER = re.compile(r":(\w+)")
@@ -37,6 +40,7 @@ def check_alias(using: str) -> None:
 
 
 class DjangoConnection(Connection):
+    context = context
     fence_table = "uring_fence"
     outbox_table = "uring_outbox"
     IntegrityError = IntegrityError
@@ -57,17 +61,52 @@ class DjangoConnection(Connection):
         )
 
     def execute(self, statement: str, **parameters: Any) -> list[Any]:
-        with self._connection.cursor() as cursor:
+        with self.own_statement(), self._connection.cursor() as cursor:
             cursor.execute(_PARAMETER.sub(r"%(\1)s", statement), parameters or None)
             return list(cursor.fetchall()) if cursor.description else []
 
     def update(self, statement: str, **parameters: Any) -> int:
-        with self._connection.cursor() as cursor:
+        with self.own_statement(), self._connection.cursor() as cursor:
             cursor.execute(_PARAMETER.sub(r"%(\1)s", statement), parameters or None)
             return int(cursor.rowcount)
 
-    def atomic(self) -> AbstractContextManager[object]:
-        return transaction.atomic(self._using)
+    @contextmanager
+    def atomic(self) -> Iterator[None]:
+        with without_root_spans(context.tracers):
+            driver = self.driver()
+        is_outermost = not self._connection.in_atomic_block
+        with ExitStack() as ending, ExitStack() as block:
+            with self.own_statement(driver):
+                block.enter_context(transaction.atomic(self._using))
+            # The commit's deadline must end before the application's hooks run.
+            if is_outermost:
+                transaction.on_commit(ending.close, self._using, robust=True)
+            try:
+                yield
+            finally:
+                ending.enter_context(self.own_statement(driver, is_commit=True))
+
+    @property
+    def is_open(self) -> bool:
+        return self._connection.connection is not None
+
+    @contextmanager
+    def closed_if_opened(self) -> Iterator[None]:
+        was_open = self.is_open
+        try:
+            yield
+        finally:
+            if not was_open:
+                release(self._connection)
+
+    def retire(self) -> None:
+        # The pool's other connections have probably met the same fate.  Finding that out one by one
+        # could take a deadline for each.  drain() needs psycopg-pool 3.3.
+        pool: Any = getattr(self._connection, "pool", None)
+        if hasattr(pool, "drain"):
+            pool.drain()
+        if not self._connection.in_atomic_block:
+            self.discard()
 
     def on_commit(self, hook: Callable[[], object]) -> None:
         # Wrap the hook in a plain function.  Django logs the __qualname__ of a robust hook that
@@ -83,7 +122,8 @@ class DjangoConnection(Connection):
 
     def discard(self) -> None:
         # Close the driver's connection first, or Django would return it to the pool for reuse.
-        self.driver().close()
+        if self._connection.connection is not None:
+            self._connection.connection.close()
         self._connection.close()
 
     def has_required_hooks(self) -> bool:
@@ -108,12 +148,20 @@ class DjangoBackend(Backend):
     def keep_days(self) -> int:
         return keep_days()
 
+    @property
+    def relayed_sets(self) -> Collection[str] | None:
+        return relayed_sets(self.using)
+
     @contextmanager
     def connect(self) -> Iterator[Connection]:
-        with without_root_spans(context.tracers):
+        with delaying_forks(), without_root_spans(context.tracers):
             yield DjangoConnection(self.using)
+
+    def prepare_thread(self) -> None:
+        bypass_pool(self.using)
 
     def release_connection(self, *, close: bool) -> None:
         reset_queries()
         if close or getattr(connections[self.using], "pool", None):
-            connections[self.using].close()
+            with delaying_forks():
+                connections[self.using].close()

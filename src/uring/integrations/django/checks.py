@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from django.apps import apps
 from django.core.checks import CheckMessage, Error
 from django.core.exceptions import ImproperlyConfigured
-from django.db import router
 
 from uring.integrations.django.assignment_sets import ItemHandler, item_handlers
 from uring.integrations.django.configuration import client_configuration, keep_days
+from uring.integrations.django.databases import is_routed
 from uring.integrations.django.registry import Job, add_job_hooks, jobs
 
 
@@ -42,7 +41,7 @@ def check_jobs(**arguments: Any) -> list[CheckMessage]:
             errors.append(Error("it is declared twice", hint, job.title, "uring.E003"))
         titles.add(job.title)
         is_atomic = isinstance(job, Job) and job.atomic
-        if is_atomic and not router.allow_migrate_model(job.using, apps.get_model("uring.Fence")):
+        if is_atomic and not is_routed(job.using, "Fence"):
             text = f"a database router keeps the uring app's table out of {job.using!r}"
             hint = "atomic=True needs the table in the database of its transaction."
             errors.append(Error(text, hint, job.title, "uring.E004"))

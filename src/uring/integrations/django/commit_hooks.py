@@ -15,16 +15,19 @@ if TYPE_CHECKING:
     from django.db.backends.base.base import BaseDatabaseWrapper
 
 
-@define(eq=False)
+@define(eq=False, slots=False)
 class Hook:
     number: int = field(factory=count().__next__, kw_only=True)
+
+    def __attrs_post_init__(self) -> None:
+        self.__qualname__ = type(self).__qualname__  # Django logs it if the hook raises
 
     def apply(self) -> None:
         """Apply the timer change now, for a test whose transaction is never committed."""
         raise NotImplementedError
 
 
-@define(eq=False)
+@define(eq=False, slots=False)
 class RelayHook(Hook):
     """A commit hook that relays outbox rows to the cluster.
 
@@ -50,7 +53,7 @@ class RelayHook(Hook):
         self.outbox.flush(self.digests)
 
 
-@define(eq=False)
+@define(eq=False, slots=False)
 class DirectHook(Hook):
     """A commit hook that changes a timer directly, once all open transactions have committed."""
 
@@ -110,6 +113,25 @@ def relay_on_commit(
     # robust; otherwise, an atomic job would fail if its process died before the hook ran.  In a
     # TestCase, leave the hook non-robust, so that its errors reach the test.
     connection.on_commit(hook, robust=not _is_in_test_case(connection, 0))
+
+
+def uncommitted_digests(connection: BaseDatabaseWrapper, outbox: Outbox) -> frozenset[str]:
+    """Return the digests of the rows that the open transaction has written to ``outbox``.
+
+    In a TestCase, that means the outermost atomic block of the code under test.  Whatever was
+    written outside such a block counts as committed.
+    """
+    hooks = connection.run_on_commit
+    if _is_in_test_case(connection, 0):
+        blocks = zip(
+            reversed(connection.atomic_blocks), reversed(connection.savepoint_ids), strict=False
+        )
+        own = {
+            savepoint for block, savepoint in blocks if not getattr(block, "_from_testcase", False)
+        }
+        hooks = [each for each in hooks if own & each[0]]
+    relays = [hook for _, hook, _ in hooks if isinstance(hook, RelayHook) and hook.outbox == outbox]
+    return frozenset(digest for hook in relays for digest in hook.digests)
 
 
 def change_on_commit(waiting: Sequence[BaseDatabaseWrapper], change: Callable[[], object]) -> None:

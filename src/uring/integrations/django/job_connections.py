@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextvars import ContextVar
 from datetime import timedelta
 from functools import partial
 from typing import Any, TypeVar
 
 from django.core.cache import caches
 from django.db import close_old_connections, connections, reset_queries
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.signals import connection_created
+from django.dispatch import receiver
 
 from uring.client.argument_checks import check_timeout
+from uring.integrations.sql.session_state import changes_session
 from uring.utils.runtime.base import Holder
 from uring.utils.runtime.threaded import ThreadedRuntime
 
 T = TypeVar("T")
+_in_job: ContextVar[bool] = ContextVar("in_job", default=False)
 
 
 class DjangoRuntime(ThreadedRuntime):
@@ -32,12 +38,47 @@ def _call(work: Callable[[Any], object], holder: Any) -> object:
 def call_and_clean_up(function: Callable[..., T], *arguments: object) -> T:
     """Call project code in one of uring's threads, and close its connections afterwards."""
     close_old_connections()
+    previous = _in_job.set(True)
     try:
         return function(*arguments)
     finally:
-        # Close persistent connections too, because the thread may exit now and would leak them.
-        connections.close_all()
+        _in_job.reset(previous)
+        # Close persistent connections too, because the thread exits now and would leak them.
+        for each in connections.all(initialized_only=True):
+            release(each)
         caches.close_all()
+
+
+def release(connection: BaseDatabaseWrapper) -> None:
+    """Close the connection, or return it to its pool unless a job has left state in it."""
+    for each in connection.execute_wrappers:
+        if isinstance(each, _StateDetector) and each.changed is not None:
+            each.changed.close()
+            each.changed = None
+    connection.close()
+
+
+class _StateDetector:
+    """An execute wrapper that notices statements whose effect would reach the next job."""
+
+    changed: Any = None
+    """The driver's connection on which such a statement has run."""
+
+    def __call__(self, execute: Any, sql: Any, params: Any, many: bool, context: Any) -> Any:
+        connection = context["connection"]
+        # django-tenants sets the search path for each cursor, so no job depends on the last one's.
+        is_managed = hasattr(connection, "schema_name") and str(sql).startswith("SET search_path")
+        if not is_managed and changes_session(sql):
+            self.changed = connection.connection
+        return execute(sql, params, many, context)
+
+
+@receiver(connection_created)
+def _detect_state(connection: BaseDatabaseWrapper, **arguments: Any) -> None:
+    wrappers = connection.execute_wrappers
+    is_installed = any(isinstance(each, _StateDetector) for each in wrappers)
+    if _in_job.get() and not is_installed and getattr(connection, "pool", None):
+        wrappers.insert(0, _StateDetector())  # execute_wrapper() removes the last one
 
 
 def _wait_lost(holder: Any, timeout: float | timedelta | None = None) -> Any:
@@ -50,5 +91,5 @@ def _wait_lost(holder: Any, timeout: float | timedelta | None = None) -> Any:
         reset_queries()
         for each in connections.all(initialized_only=True):
             if each.autocommit and not each.in_atomic_block:
-                each.close()
+                release(each)
     return type(holder).wait_lost(holder, timeout)

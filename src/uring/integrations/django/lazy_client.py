@@ -67,6 +67,7 @@ class _Client(Client):
 
 
 context = _Context(DjangoRuntime(present), _UNREAD)
+context.reuses_threads = False
 client: Client = _Client(context)
 """The blocking client configured by ``settings.URING``.  It is thread-safe and fork-safe."""
 

@@ -11,13 +11,14 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from contextvars import copy_context
 from typing import Any, Generic, TypeVar
 
 from django.db import Error, connections
 
 from uring.integrations.django.commit_hooks import is_in_real_transaction
+from uring.integrations.django.databases import bypass_pool, unpooled
 from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import context
 from uring.integrations.sql.bounded_calls import RETRY_SECONDS
@@ -31,17 +32,25 @@ class NoAnswer(Exception):
     """The database did not respond within the timeout."""
 
 
-def call_in_thread(using: str, function: Callable[[], T], seconds: float | None = None) -> T:
+def call_in_thread(
+    using: str,
+    function: Callable[[], T],
+    seconds: float | None = None,
+    *,
+    avoids_pool: bool = False,
+) -> T:
     """Call ``function`` in a helper thread, and raise NoAnswer if it takes over ``seconds``.
 
     The thread uses the caller's connection to ``using``, which must not have an open transaction.
+    If the caller is not connected, and ``avoids_pool`` is True or no pool is open yet, the thread
+    uses a connection of its own instead.
     """
     clock = context.runtime.seconds
     if seconds is not None and using in _hanging:
         earlier, since = _hanging[using]
         if not earlier.done() and clock() < since + RETRY_SECONDS:
             raise NoAnswer
-    loan = _Loan(using, function)
+    loan = _Loan(using, function, avoids_pool)
     if not loan.start():
         return function()
     try:
@@ -61,7 +70,7 @@ def outside_transaction(using: str, function: Callable[[], T]) -> T:
     rows, and a timeout would take it away together with its transaction.
     """
     if is_in_real_transaction(connections[using]):
-        with ThreadPoolExecutor(1) as thread:
+        with ThreadPoolExecutor(1, initializer=bypass_pool, initargs=(using,)) as thread:
             result: T = thread.submit(call_and_clean_up, function).result()
             return result
     with _borrowed(using):
@@ -103,11 +112,16 @@ def _is_async() -> bool:
 
 
 class _Loan(Generic[T]):
-    def __init__(self, using: str, function: Callable[[], T]) -> None:
+    def __init__(self, using: str, function: Callable[[], T], avoids_pool: bool) -> None:
         self.outcome: Future[T] = Future()
         self._using = using
         self._function = function
         self._connection = connections[using]
+        pool = getattr(self._connection, "pool", None)
+        is_pooled = pool is not None and self._connection.connection is None
+        self._is_own = is_pooled and (avoids_pool or getattr(pool, "closed", False))
+        if self._is_own:
+            self._connection = unpooled(using)
         self._decided = threading.Event()
         self._is_abandoned = False
 
@@ -132,6 +146,8 @@ class _Loan(Generic[T]):
         """
         self._is_abandoned = not self.outcome.done()
         self._decided.set()
+        if self._is_own:
+            return not self._is_abandoned
         if self._is_abandoned:
             del connections[self._using]
             return False
@@ -141,7 +157,9 @@ class _Loan(Generic[T]):
     def _run(self) -> None:
         connections[self._using] = self._connection
         try:
-            self.outcome.set_result(self._function())
+            with closing(self._connection) if self._is_own else nullcontext():
+                result = self._function()
+            self.outcome.set_result(result)
         except BaseException as error:
             self.outcome.set_exception(error)
         self._decided.wait()

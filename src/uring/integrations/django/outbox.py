@@ -6,9 +6,8 @@ from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import TypeVar
 
-from django.apps import apps
-from django.core.exceptions import AppRegistryNotReady
-from django.db import DEFAULT_DB_ALIAS, connections, router
+from attrs import evolve
+from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import TransactionManagementError
 
@@ -16,8 +15,16 @@ from uring.errors import Unavailable
 from uring.integrations.django.backend import DjangoBackend, DjangoConnection, check_alias, log
 from uring.integrations.django.commit_hooks import (
     change_on_commit,
+    is_in_real_transaction,
     open_transactions,
     relay_on_commit,
+    uncommitted_digests,
+)
+from uring.integrations.django.databases import (
+    is_supported,
+    item_sets,
+    outbox_databases,
+    timer_sets,
 )
 from uring.integrations.django.lazy_client import context
 from uring.integrations.django.lent_connections import (
@@ -27,10 +34,10 @@ from uring.integrations.django.lent_connections import (
     with_reconnect,
 )
 from uring.integrations.django.registry import jobs
-from uring.integrations.sql.backend import VENDORS
 from uring.integrations.sql.item_backend import ItemBackend, item_set_name
-from uring.integrations.sql.outbox import Outbox, sets_by_digest, total_backlog
+from uring.integrations.sql.outbox import OpenTransaction, Outbox, sets_by_digest, total_backlog
 from uring.integrations.sql.outbox_table import Backlog, Row
+from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_empty
 from uring.integrations.sql.table_access import Access
 
 T = TypeVar("T")
@@ -43,21 +50,6 @@ UNUSED_SECONDS = 0.5
 """The timeout for checking a database that had no outbox when it was last checked."""
 _has_outbox: dict[Outbox, bool] = {}
 """Whether each outbox was usable when this process last checked it."""
-_item_databases: set[str | None] = set()
-"""The ``using`` argument of each declared assignment set.
-
-If the project declares none, the item outbox table is never queried.
-"""
-_timer_databases: set[str | None] = set()
-"""The ``using`` argument of each declared timer set."""
-
-
-def use_timers(using: str | None) -> None:
-    _timer_databases.add(using)
-
-
-def use_items(using: str | None) -> None:
-    _item_databases.add(using)
 
 
 def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
@@ -68,7 +60,7 @@ def backlog(using: str = DEFAULT_DB_ALIAS) -> Backlog:
     """
     check_alias(using)
     # Changes on an unsupported database bypass the outbox.
-    if not _is_supported(connections[using]):
+    if not is_supported(connections[using]):
         return Backlog(0, 0.0)
     return total_backlog(used_outboxes(using))
 
@@ -80,14 +72,14 @@ def start_relay() -> None:
     it automatically, so call this only in other long-running processes.
     """
     used = used_databases()
-    for using in _databases():
+    for using in outbox_databases():
         for outbox in used_outboxes(using):
             outbox.backend.wait(outbox.start_relay(is_used=using in used))
 
 
 def used_outboxes(alias: str) -> list[Outbox]:
     backend = DjangoBackend(alias)
-    return [Outbox(backend), Outbox(ItemBackend(backend))] if _item_databases else [Outbox(backend)]
+    return [Outbox(backend), Outbox(ItemBackend(backend))] if item_sets else [Outbox(backend)]
 
 
 def _outbox_of(set_name: str, alias: str) -> Outbox:
@@ -122,11 +114,9 @@ def change_set(
         reason = "several databases have open transactions; choose one with using="
     elif not chosen.in_atomic_block:
         reason = f"the database {using!r} has no open transaction, but another one has"
-    elif not _is_supported(chosen):
+    elif not is_supported(chosen):
         reason = "the outbox needs PostgreSQL, or SQLite 3.35 or later"
-    elif outbox.add(connection, rows):
-        _has_outbox[outbox] = True
-        relay_on_commit(chosen, outbox, sets_by_digest(rows))
+    elif _write(chosen, outbox, connection, rows):
         return None
     else:
         reason = (
@@ -136,6 +126,16 @@ def change_set(
     _warn_once(f"changes to {_title(set_name)} can be lost after they are committed: {reason}")
     change_on_commit(waiting, partial(directly, is_committed=True))
     return None
+
+
+def _write(
+    chosen: BaseDatabaseWrapper, outbox: Outbox, connection: DjangoConnection, rows: Sequence[Row]
+) -> bool:
+    if not outbox.add(connection, rows):
+        return False
+    _has_outbox[outbox] = True
+    relay_on_commit(chosen, outbox, sets_by_digest(rows))
+    return True
 
 
 def _change_directly(
@@ -149,30 +149,61 @@ def _change_directly(
     def supersede(outbox: Outbox, access: Access) -> None:
         outbox.supersede(set_name, rows, access)
 
-    for_each_outbox(set_name, using, supersede, is_committed)
+    for alias in outbox_databases(using):
+        _call_with_access(set_name, alias, _outbox_of(set_name, alias), supersede, is_committed)
     return change()
 
 
-def for_each_outbox(
+def before_trigger(trigger: Trigger, using: str | None) -> None:
+    set_name = trigger.timers.name
+    for alias in outbox_databases(using):
+        outbox = _outbox_of_caller(set_name, alias)
+        if not is_known_empty(outbox, set_name, trigger.selects):
+            _call_with_access(set_name, alias, outbox, trigger.prepare)
+
+
+def before_cancel_many(cancellation: BulkCancellation, using: str | None) -> int:
+    """Prepare each outbox, and return the count of the timers that were cancelled in them."""
+    set_name = cancellation.timers.name
+    count = 0
+    for alias in outbox_databases(using):
+        outbox = _outbox_of_caller(set_name, alias)
+        if not is_known_empty(outbox, set_name, cancellation.selects):
+            count += _call_with_access(set_name, alias, outbox, cancellation.prepare) or 0
+            count += cancellation.cancel_uncommitted(outbox)
+    return count
+
+
+def _outbox_of_caller(set_name: str, alias: str) -> Outbox:
+    """Return a database's outbox, along with any transaction that this thread has open there."""
+    outbox = _outbox_of(set_name, alias)
+    chosen = connections[alias]
+    changed = uncommitted_digests(chosen, outbox)
+    is_real = is_in_real_transaction(chosen)
+    if not is_real and not changed:
+        return outbox
+    connection = DjangoConnection(alias)
+    write = partial(_write, chosen, outbox, connection)
+    return evolve(outbox, caller=OpenTransaction(connection, changed, write, not is_real))
+
+
+def _call_with_access(
     set_name: str,
-    using: str | None,
+    alias: str,
+    outbox: Outbox,
     function: Callable[[Outbox, Access], T],
     is_committed: bool = False,
-) -> list[T]:
-    """Call ``function`` with each outbox that may hold changes for a set, and return the results.
+) -> T | None:
+    """Call ``function`` where it sees only committed rows, unless the outbox should be ignored.
 
-    The calls see only committed rows.  For ``is_committed``, see :func:`_access`.
+    For ``is_committed``, see :func:`_access`.
     """
-    results = []
 
-    def call(alias: str) -> None:
-        if (access := _access(set_name, alias, is_committed)) is not None:
-            outbox = _outbox_of(set_name, alias)
-            results.append(call_in_thread(alias, partial(function, outbox, access)))
+    def call() -> T | None:
+        access = _access(set_name, alias, is_committed)
+        return None if access is None else call_in_thread(alias, partial(function, outbox, access))
 
-    for alias in outbox_databases(using):
-        outside_transaction(alias, partial(call, alias))
-    return results
+    return outside_transaction(alias, call)
 
 
 def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
@@ -185,7 +216,9 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
     may_have_outbox = _has_outbox.get(outbox, True)
     seconds = max(context.timeout, ANSWER_SECONDS_MIN) if may_have_outbox else UNUSED_SECONDS
     try:
-        access = call_in_thread(alias, partial(with_reconnect, alias, outbox.access), seconds)
+        # Until the outbox is known, avoid the pool, in which a stopped replica would only hang.
+        read = partial(with_reconnect, alias, outbox.access)
+        access = call_in_thread(alias, read, seconds, avoids_pool=outbox not in _has_outbox)
     # Also catch the error that Django raises when a test is not allowed to use the database.
     except Exception as error:
         if isinstance(error, NoAnswer) and not may_have_outbox:
@@ -209,32 +242,10 @@ def _access(set_name: str, alias: str, is_committed: bool) -> Access | None:
     return access if _has_outbox[outbox] else None
 
 
-def outbox_databases(using: str | None) -> list[str]:
-    """Return the databases whose outbox can hold changes for a set declared with ``using``."""
-    return [each for each in _databases() if using in (None, each)]
-
-
 def used_databases() -> list[str]:
     """Return the databases that have an outbox and are known to be used by the project."""
-    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *_timer_databases, *_item_databases}
-    return [each for each in _databases() if each in used]
-
-
-def _databases() -> list[str]:
-    """Return the databases that have an outbox after ``migrate``."""
-    try:
-        model = apps.get_model("uring.Outbox")
-    except (AppRegistryNotReady, LookupError):
-        return []
-    return [
-        each.alias
-        for each in connections.all()
-        if _is_supported(each) and router.allow_migrate_model(each.alias, model)
-    ]
-
-
-def _is_supported(connection: BaseDatabaseWrapper) -> bool:
-    return connection.vendor in VENDORS and connection.features.can_return_columns_from_insert
+    used = {DEFAULT_DB_ALIAS, *(job.using for job in jobs), *timer_sets, *item_sets}
+    return [each for each in outbox_databases() if each in used]
 
 
 @cache

@@ -17,14 +17,10 @@ from uring.client.values import Data
 from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
+from uring.integrations.django.databases import outbox_databases, timer_sets
 from uring.integrations.django.job_connections import call_and_clean_up
 from uring.integrations.django.lazy_client import client, context
-from uring.integrations.django.outbox import (
-    change_set,
-    for_each_outbox,
-    outbox_databases,
-    use_timers,
-)
+from uring.integrations.django.outbox import before_cancel_many, before_trigger, change_set
 from uring.integrations.django.registry import Caller, Job, jobs
 from uring.integrations.sql.job_options import (
     HandlerOptions,
@@ -33,7 +29,7 @@ from uring.integrations.sql.job_options import (
     with_limit_caller,
 )
 from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_superseded
-from uring.integrations.sql.steering import before_cancel_many, before_trigger
+from uring.integrations.sql.steering import BulkCancellation, Trigger
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 
 if TYPE_CHECKING:
@@ -118,12 +114,14 @@ class TimerSet(Generic[Data]):
 
         Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
         takes effect immediately, and includes committed timers that are still in the outbox.
+        Timers that the caller's open transaction has set are cancelled in that transaction.
 
         :param concurrency_key: If given, only timers with this key are deleted.
         """
         timers = self._timers
-        prepare = partial(before_cancel_many, timers, prefix, concurrency_key)
-        cancelled = sum(for_each_outbox(timers.name, self.using, prepare))
+        cancelled = before_cancel_many(
+            BulkCancellation(timers, prefix, concurrency_key), self.using
+        )
         return cancelled + timers.cancel_many(prefix, concurrency_key=concurrency_key)
 
     def trigger(self, name: str) -> bool:
@@ -134,7 +132,7 @@ class TimerSet(Generic[Data]):
         change to the timer that is still in the outbox.
         """
         timers = self._timers
-        for_each_outbox(timers.name, self.using, partial(before_trigger, timers, name))
+        before_trigger(Trigger(timers, name), self.using)
         return timers.trigger(name)
 
     def pause(self) -> None:
@@ -243,7 +241,8 @@ def timers(
         timedelta.  None leaves the stored setting unchanged, and 0 turns the history off.
     :param data_type: The type of the timers' data, such as a dataclass or a pydantic model.
     """
-    use_timers(using)
+    if isinstance(name, str):  # the first use of the set reports any other name
+        timer_sets[using].add(name)
     return TimerSet(name, ttl, using, keep, data_type)
 
 

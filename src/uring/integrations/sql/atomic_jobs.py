@@ -9,23 +9,36 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from attrs import frozen
+from attrs import define, field
 
 from uring.client.jobs.results import RolledBack
 from uring.client.jobs.retry_options import GiveUp, Snooze
 from uring.core.recipes.schedules.keys import STATE
 from uring.core.recipes.timers import Keys
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.database_errors import is_conflict, is_outage
+from uring.integrations.sql.database_errors import (
+    is_conflict,
+    is_disconnect,
+    is_outage,
+    is_read_only,
+)
+from uring.integrations.sql.deadlines import is_closed
 from uring.integrations.sql.fence_table import HOOKS, RUN, Fences, Run, atomic_while_held, confirm
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_table import timer_digest
-from uring.integrations.sql.preparation import begin_commit, mark_duplicate, mark_skipped, phase_of
-from uring.integrations.sql.table_access import has_table
+from uring.integrations.sql.preparation import (
+    begin_commit,
+    mark_duplicate,
+    mark_skipped,
+    note_answer,
+    note_disconnect,
+    phase_of,
+)
+from uring.integrations.sql.table_access import pin_outbox
 from uring.integrations.sql.timer_cancellation import RunningTimer, Superseded, running_timer
 
 RETRY_SECONDS = 0.05
@@ -37,7 +50,7 @@ class UnfinishedHooks(GiveUp):
     """An earlier attempt committed, but one of its ``on_commit`` hooks did not complete."""
 
 
-@frozen
+@define
 class AtomicJob:
     """One attempt of an atomic job.  ``is_local`` is True for a test run without a cluster."""
 
@@ -45,6 +58,7 @@ class AtomicJob:
     connection: Connection
     run: Run
     is_local: bool
+    _has_lost_connection: bool = field(default=False, init=False)
 
     @property
     def _key(self) -> str:
@@ -73,10 +87,30 @@ class AtomicJob:
         """Return whether ``error`` is the database's fault rather than the job's.
 
         That is the case for a deadlock, a serialization failure, or an outage during the commit.
+        It is also the case if the job's own connection was lost, unless that keeps happening.
         """
         if isinstance(error, GiveUp | Snooze):
             return False
-        return is_conflict(error) or (phase_of(self.run) == "committing" and is_outage(error))
+        is_committing = phase_of(self.run) == "committing"
+        if self._has_lost_connection or (is_committing and is_disconnect(error)):
+            return note_disconnect(self.run)
+        return is_conflict(error) or (is_committing and is_outage(error))
+
+    @contextmanager
+    def _noticing_lost_connection(self) -> Iterator[None]:
+        """If the block raises, find out whether the connection is still usable.
+
+        The error does not tell.  The job may have replaced it, or it may be another connection's.
+        """
+        driver = self.connection.driver()
+        try:
+            yield
+        except Exception as error:
+            if self.connection.vendor != "sqlite" and not isinstance(error, Superseded):
+                with suppress(Exception):
+                    self.connection.execute("SELECT 1")
+                self._has_lost_connection = is_closed(driver) or is_read_only(error)
+            raise
 
     def _call_once(self, job: Callable[[], object]) -> Any:
         backend = self.backend
@@ -85,12 +119,14 @@ class AtomicJob:
         record = partial(self._fences.record_run, self._key, run.id, run.token)
         with ExitStack() as block:
             try:
-                with_row = atomic_while_held(backend, connection, run, record)
+                with_row = atomic_while_held(
+                    backend, connection, run, record, partial(note_answer, run)
+                )
                 transaction = block.enter_context(with_row)
             except connection.IntegrityError as error:
                 self._skip(error)
                 return None
-            with self._unless_superseded():
+            with self._noticing_lost_connection(), self._unless_superseded():
                 result = _call(job)
                 begin_commit(run)
                 connection.flush()
@@ -103,7 +139,7 @@ class AtomicJob:
     def _unless_superseded(self) -> Iterator[None]:
         run = self.run
         connection = self.connection
-        if run.timer is None or self.is_local or not has_table(connection, connection.outbox_table):
+        if run.timer is None or self.is_local or not pin_outbox(connection):
             yield
             return
         timer = RunningTimer(self.backend, connection, timer_digest(run.name, run.timer))

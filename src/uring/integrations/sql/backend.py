@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import hashlib
 import inspect
+import math
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Iterable
-from contextlib import AbstractContextManager
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from logging import Logger
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 from urllib.parse import quote_from_bytes, unquote
 
+from uring.client.jobs.tracing import without_root_spans
 from uring.client.values import key_bytes
 from uring.integrations.sql.bounded_calls import BoundedCalls
+from uring.integrations.sql.database_errors import is_read_only
+from uring.integrations.sql.deadlines import deadline, is_closed
 from uring.utils.runtime.threaded import run
 
 if TYPE_CHECKING:
@@ -20,11 +24,23 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 VENDORS = ("postgresql", "sqlite")
+STATEMENT_SECONDS = 10.0
+"""The minimum deadline of uring's own statements.  The client's timeout applies if it is longer."""
+DURABLE = {
+    "postgresql": "CASE WHEN current_setting('synchronous_commit') = 'off' "
+    "THEN set_config('synchronous_commit', 'on', true) END",
+    "sqlite": "NULL",
+}
+"""An SQL expression that makes its transaction's commit survive a crash of the server.
+
+Evaluate it in each transaction whose commit leads to a change in the cluster.
+"""
 
 
 class Connection(ABC):
     """A database connection, along with its current transaction, if any."""
 
+    context: Context
     vendor: str
     fence_table: str
     outbox_table: str
@@ -34,6 +50,55 @@ class Connection(ABC):
     """A hint for error messages that says how to reset the fence table's ID sequence."""
     immediate_advice: str
     """A hint for error messages that says how to make SQLite take the write lock at BEGIN."""
+    _lock_seconds = 0.0
+
+    @property
+    def statement_seconds(self) -> float:
+        return max(STATEMENT_SECONDS, self.context.timeout)
+
+    @contextmanager
+    def waiting_for_locks(self, seconds: float) -> Iterator[None]:
+        """Extend the deadline of the block's statements by ``seconds``, which can be infinite."""
+        previous = self._lock_seconds
+        self._lock_seconds = seconds
+        try:
+            yield
+        finally:
+            self._lock_seconds = previous
+
+    @contextmanager
+    def own_statement(self, driver: Any = None, *, is_commit: bool = False) -> Iterator[None]:
+        """Give one of uring's own statements a deadline, and keep it from starting a trace.
+
+        A commit gets twice the time, because it can wait for triggers and for a standby.
+        """
+        with without_root_spans(self.context.tracers):
+            if self.vendor == "sqlite" or self._lock_seconds == math.inf:
+                yield
+                return
+            driver = driver or self.driver()
+            seconds = self.statement_seconds * (2 if is_commit else 1) + self._lock_seconds
+            try:
+                with deadline(self.context.runtime, driver, seconds):
+                    yield
+            except Exception as error:
+                # After a failover, old connections are dead, or lead to a demoted server.
+                if is_closed(driver) or is_read_only(error):
+                    with suppress(Exception):
+                        self.retire()
+                raise
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the caller was using this connection before uring's first statement."""
+        return False
+
+    def closed_if_opened(self) -> AbstractContextManager[object]:
+        """Return a context manager that releases the connection if its block has opened it."""
+        return nullcontext()
+
+    def retire(self) -> None:  # noqa: B027
+        """Have the pool replace this connection once it is returned."""
 
     @abstractmethod
     def execute(self, statement: str, **parameters: object) -> list[Any]:
@@ -88,12 +153,20 @@ class Backend(ABC):
     def keep_days(self) -> int:
         """How many days rows are kept in the fence table."""
 
+    @property
+    def relayed_sets(self) -> Collection[str] | None:
+        """The only sets whose leftover rows belong to this program, or None if all rows do."""
+        return None
+
     @abstractmethod
     def connect(self) -> AbstractContextManager[Connection]:
         """Return a context manager that yields a connection, and commits its changes on exit."""
 
     def choose_outbox_table(self, connection: Connection) -> None:  # noqa: B027
         """Make ``connection``, which uses the timers' outbox table, use this backend's."""
+
+    def prepare_thread(self) -> None:  # noqa: B027
+        """Prepare the calling thread, which is a new one of uring's own, to use the database."""
 
     def release_connection(self, *, close: bool) -> None:  # noqa: B027
         """Release this background thread's database connection before the thread goes idle.
@@ -102,7 +175,7 @@ class Backend(ABC):
         """
 
     def bounded_calls(self) -> BoundedCalls:
-        return BoundedCalls(self.release_connection)
+        return BoundedCalls(self.release_connection, self.prepare_thread)
 
     def wait(self, result: Awaitable[T]) -> T:
         """Wait for ``result`` if it is awaitable, and otherwise return it unchanged."""
@@ -114,16 +187,12 @@ class Backend(ABC):
 
     async def in_background(self, function: Callable[[], None]) -> None:
         """Run the blocking ``function`` without blocking the client's event loop."""
-        await self.context.runtime.to_thread(function)
 
+        def call() -> None:
+            self.prepare_thread()
+            function()
 
-def driver_codes(error: BaseException | None) -> list[str]:
-    """Return any psycopg, asyncpg or sqlite3 error codes found in ``error`` and its causes."""
-    codes = []
-    while error is not None:
-        codes += [getattr(error, name, None) for name in ("sqlstate", "pgcode", "sqlite_errorname")]
-        error = error.__cause__
-    return [code for code in codes if code]
+        await self.context.runtime.to_thread(call)
 
 
 def sql_list(name: str, values: Iterable[object]) -> tuple[str, dict[str, Any]]:

@@ -27,8 +27,13 @@ _Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
 class BoundedCalls:
     """Runs queries in one background thread, so callers share a connection and can time out."""
 
-    def __init__(self, release_connection: Callable[..., None]) -> None:
+    def __init__(
+        self,
+        release_connection: Callable[..., None],
+        prepare_thread: Callable[[], None] = lambda: None,
+    ) -> None:
         self._release_connection = release_connection
+        self._prepare_thread = prepare_thread
         self._thread: _QueryThread | None = None
         self._lock = threading.Lock()
         self._late: Any = None
@@ -58,6 +63,7 @@ class BoundedCalls:
             if thread is None or thread.is_retired or not thread.is_alive():
                 thread = _QueryThread(self._lock, self._release_connection)
                 self._thread = thread
+                thread.requests.put((self._prepare_thread, Future()))
                 thread.start()
             thread.requests.put((function, answer))
         # After a failover, a query on an old connection may hang long after the database is back.

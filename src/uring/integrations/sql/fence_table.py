@@ -21,8 +21,10 @@ from attrs import frozen
 from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.fencing import LockLost
 from uring.client.results import Item
+from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.integrations.sql.backend import (
+    DURABLE,
     Backend,
     Connection,
     digest_of,
@@ -31,7 +33,9 @@ from uring.integrations.sql.backend import (
     unquoted,
 )
 from uring.integrations.sql.database_errors import is_conflict
+from uring.integrations.sql.deadlines import deadline, is_closed
 from uring.integrations.sql.row_locks import RowBusy, atomic_with_row
+from uring.integrations.sql.table_access import qualified_name
 
 LOCK = "lock"
 RUN = "run"
@@ -124,7 +128,28 @@ def atomic_while_held(
             except RowBusy:
                 backend.log.warning("%s is waiting for another transaction", holder.title)
                 on_busy()
+        if connection.vendor != "sqlite":
+            block.enter_context(_closed_after_loss(connection, holder))
         yield result
+
+
+@contextmanager
+def _closed_after_loss(connection: Connection, holder: Holder) -> Iterator[None]:
+    """Break the connection if the block goes on for long after ``holder`` was lost.
+
+    Its transaction cannot commit anymore, but keeps the next holder waiting.  This also frees a
+    thread whose own query hangs.
+    """
+    driver = connection.driver()
+    held = core_of(holder)
+    seconds = connection.statement_seconds
+    try:
+        with deadline(connection.context.runtime, driver, seconds, lambda: held.is_held):
+            yield
+    except Exception:
+        if is_closed(driver):
+            require_held(holder)
+        raise
 
 
 async def look(backend: Backend, key: str) -> Item | None:
@@ -163,10 +188,16 @@ class Fences:
         If another attempt's transaction is still open, this method waits for it to finish.  Returns
         the ID of the transaction, if the database has such IDs.
         """
-        ending = f"RETURNING {_TRANSACTION}" if self.connection.vendor == "postgresql" else ""
+        connection = self.connection
+        returning = f"RETURNING {_TRANSACTION}, {qualified_name('uring_fence.tableoid')}"
+        ending = returning if connection.vendor == "postgresql" else ""
         rows = self._insert(RUN, key, run_id, token, ending)
         self._clean_up_later(RUN, HOOKS)
-        return int(rows[0][0]) if rows else None
+        if not rows:
+            return None
+        # Keep using this table, even if the job switches to a tenant's schema.
+        [(transaction, connection.fence_table)] = rows
+        return int(transaction)
 
     def is_recorded(self, key: str, run_id: str, transaction: int | None) -> bool:
         """Return whether the row inserted by :meth:`record_run` has not been rolled back.
@@ -174,9 +205,12 @@ class Fences:
         On PostgreSQL, first compare transaction IDs: if the ID is unchanged, there was no rollback.
         This avoids reading the table, which at the SERIALIZABLE isolation level would cause
         serialization failures between concurrent jobs.
+
+        This is the job's last statement, so it also makes the commit durable.
         """
         if transaction is not None:
-            [(current,)] = self.connection.execute(f"SELECT {_TRANSACTION}")
+            durable = DURABLE[self.connection.vendor]
+            [(current, _)] = self.connection.execute(f"SELECT {_TRANSACTION}, {durable}")
             if current == transaction:
                 return True
         return self.kind_of_run(key, run_id) is not None

@@ -6,7 +6,7 @@ need their own table because a relay from release 0.5 would mistake their rows f
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
 from typing import TypeVar
 
@@ -53,6 +53,10 @@ class ItemBackend(Backend):
     @property
     def keep_days(self) -> int:
         return self.inner.keep_days
+
+    @property
+    def relayed_sets(self) -> Collection[str] | None:
+        return self.inner.relayed_sets
 
     @contextmanager
     def connect(self) -> Iterator[Connection]:

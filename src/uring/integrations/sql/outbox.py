@@ -30,7 +30,6 @@ from attrs import frozen
 
 from uring.client import endpoint_override
 from uring.client.jobs.time_arguments import now_ms
-from uring.client.jobs.tracing import without_root_spans
 from uring.client.key_calls import KeyCalls
 from uring.errors import DiskFull, Unavailable, UringError
 from uring.integrations.sql.backend import Backend, Connection
@@ -41,6 +40,7 @@ from uring.integrations.sql.outbox_sweeper import Sweeper, is_cluster_outage
 from uring.integrations.sql.outbox_table import (
     BATCH_ROWS,
     Backlog,
+    Claim,
     OutboxTable,
     Row,
     write_rows,
@@ -83,8 +83,23 @@ def _batches(sets: Mapping[str, str]) -> list[tuple[str, Sequence[str]]]:
 
 
 @frozen
+class OpenTransaction:
+    """The transaction of a caller who makes a change that takes effect immediately."""
+
+    connection: Connection
+    changed: frozenset[str]
+    """The digests of the rows that the transaction has written."""
+    write: Callable[[Sequence[Row]], object]
+    """Writes more rows in the transaction."""
+    is_shared: bool = False
+    """Whether the backend's connection is this one too, as in a test that never commits."""
+
+
+@frozen
 class Outbox:
     backend: Backend
+    caller: OpenTransaction | None = None
+    """A transaction whose rows :meth:`flush` must not relay, and whose locks it must not await."""
 
     # -- in a transaction ------------------------------------------------------------------------
 
@@ -93,8 +108,7 @@ class Outbox:
         if (running := running_timer.get()) is not None:
             running.before_own_changes(rows)
         self.backend.choose_outbox_table(connection)
-        with without_root_spans(self.backend.context.tracers):
-            return write_rows(self.backend, connection, rows)
+        return write_rows(self.backend, connection, rows)
 
     def after_commit(self, sets: Mapping[str, str]) -> None:
         """Relay a committed transaction's rows.  This waits only briefly, and never raises.
@@ -112,7 +126,7 @@ class Outbox:
         except Exception:
             backend.log.exception("cannot relay changes after a commit; they remain in the outbox")
         if sweeper is not None:
-            if endpoint_override.is_active() and not sweeper.unreachable:
+            if endpoint_override.is_active():
                 sweeper.hold_test_clock(list(sets))
             backend.wait(sweeper.start())
 
@@ -181,8 +195,36 @@ class Outbox:
 
         Raises UringError if that fails or times out.
         """
-        for batch in batched(list(digests), BATCH_ROWS):
+        free = list(digests)
+        if (caller := self.caller) is not None:
+            # SQLite has a single lock for the whole database.
+            locks_all = caller.connection.vendor == "sqlite" and not caller.is_shared
+            locked = [each for each in free if locks_all or each in caller.changed]
+            free = [] if locks_all else [each for each in free if each not in caller.changed]
+            if not caller.is_shared:
+                self._apply_locked(locked)
+        for batch in batched(free, BATCH_ROWS):
             self._flush(batch)
+
+    def _apply_locked(self, digests: Collection[str]) -> None:
+        """Apply what was committed to these rows, and leave deleting them to the sweeper."""
+        backend = self.backend
+        rows = self.table.read(digests)
+        if not rows:
+            return
+        relay = Relay(self.table, self._ask, backend.context.timeout, deletes=False)
+        claims = [Claim(row.digest, row.change_id, row.set_name) for row in rows]
+        for timers, of_set in by_set(claims).items():
+            relay.relay(timers, of_set)
+        if relay.undecodable:
+            raise Unavailable(undecodable(relay.undecodable[0]))
+        backend.wait(backend.wait(Sweeper.of(backend)).start())
+        applied = {row.digest for row in relay.applied}
+        if self.table.read([row.digest for row in rows if row.digest not in applied]):
+            raise Unavailable(
+                "earlier changes cannot leave the outbox while this transaction is open; make the "
+                "call after the commit"
+            )
 
     def _flush(self, digests: Collection[str]) -> None:
         backend = self.backend

@@ -81,6 +81,8 @@ class Relay:
     known_fences: KnownFences = field(factory=KnownFences)
     deadline: float = math.inf
     """The ``runtime.seconds()`` time after which the relay stops sending further changes."""
+    deletes: bool = True
+    """If False, applied rows stay in the table.  Their receipts tell a later relay to skip them."""
     deleted: int = field(default=0, init=False)
     applied: list[Row] = field(factory=list, init=False)
     """The rows that have reached the cluster, whether or not they could be deleted."""
@@ -183,7 +185,7 @@ class Relay:
         receipts.
         """
         self.applied += applied
-        for digest in self.table.delete(applied) if applied else ():
+        for digest in self.table.delete(applied) if applied and self.deletes else ():
             self.deleted += 1
             del rows[digest]
 

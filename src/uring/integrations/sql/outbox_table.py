@@ -10,6 +10,7 @@ All times are in milliseconds.  ``created`` and ``claimed_until`` use the databa
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, nullcontext
 from typing import Any, NamedTuple
@@ -18,15 +19,16 @@ from attrs import frozen
 
 from uring.client.jobs.timers.changes import TimerChange
 from uring.integrations.sql.backend import (
+    DURABLE,
     Backend,
     Connection,
     digest_of,
-    driver_codes,
     quoted,
     sql_list,
     unquoted,
 )
 from uring.integrations.sql.change_series import Series
+from uring.integrations.sql.database_errors import driver_codes
 from uring.integrations.sql.item_backend import item_set_name
 from uring.integrations.sql.row_locks import busy_timeout
 from uring.integrations.sql.table_access import (
@@ -163,27 +165,32 @@ def write_rows(backend: Backend, connection: Connection, rows: Collection[Row]) 
     # waiting for the write lock.
     if connection.vendor != "sqlite" and outbox_access(backend, connection) is not Access.WRITABLE:
         return False
-    prefix = backend.prefix
     try:
-        # Sort the rows, so that all transactions lock them in the same order and do not deadlock.
-        for batch in batched(sorted(rows), _INSERTED_ROWS):
-            new = {row.digest: row for row in batch}
-            # Inside a transaction, the existing rows stay locked, so this loop runs once.  In
-            # autocommit mode, a row can change or be deleted before the merge, which is then
-            # retried.
-            while new:
-                waiting = _insert_or_lock(connection, prefix, new.values())
-                new = {
-                    row.digest: new[row.digest]
-                    for row in sorted(waiting)
-                    if not _merge(connection, prefix, row, new[row.digest])
-                }
+        # Like an UPDATE, the write waits for any other transaction that has changed these timers.
+        with connection.waiting_for_locks(math.inf):
+            _write_rows(connection, backend.prefix, rows)
     except Exception as error:
         is_missing = "SQLITE_ERROR" in driver_codes(error)
         if not is_missing or has_table(connection, connection.outbox_table):
             raise
         return False
     return True
+
+
+def _write_rows(connection: Connection, prefix: str, rows: Collection[Row]) -> None:
+    # Sort the rows, so that all transactions lock them in the same order and do not deadlock.
+    for batch in batched(sorted(rows), _INSERTED_ROWS):
+        new = {row.digest: row for row in batch}
+        # Inside a transaction, the existing rows stay locked, so this loop runs once.  In
+        # autocommit mode, a row can change or be deleted before the merge, which is then
+        # retried.
+        while new:
+            waiting = _insert_or_lock(connection, prefix, new.values())
+            new = {
+                row.digest: new[row.digest]
+                for row in sorted(waiting)
+                if not _merge(connection, prefix, row, new[row.digest])
+            }
 
 
 def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) -> list[Row]:
@@ -198,11 +205,12 @@ def _insert_or_lock(connection: Connection, prefix: str, rows: Collection[Row]) 
     found = connection.execute(
         f"INSERT INTO {connection.outbox_table} ({columns}, prefix, created, claimed_until) "
         f"VALUES {', '.join(values)} ON CONFLICT (digest) DO UPDATE SET claimed_until = 0 "
-        f"RETURNING {columns}",
+        f"RETURNING {columns}, {DURABLE[connection.vendor]}",
         **parameters,
     )
     inserted = {row.change_id for row in rows}
-    return [row for row in map(Row._make, found) if row.change_id not in inserted]
+    returned = [Row._make(each[:-1]) for each in found]
+    return [row for row in returned if row.change_id not in inserted]
 
 
 def _merge(connection: Connection, prefix: str, waiting: Row, newer: Row) -> bool:
@@ -233,6 +241,17 @@ def read_rows(connection: Connection, prefix: str, digests: Collection[str]) -> 
         **parameters,
     )
     return [Row(*each) for each in found]
+
+
+def read_names(connection: Connection, prefix: str, timers: str) -> dict[str, str]:
+    """Return the names of the timers in the set ``timers`` that have a row, keyed by digest."""
+    found = connection.execute(
+        f"SELECT digest, name FROM {connection.outbox_table} "
+        "WHERE prefix = :prefix AND timers = :timers",
+        prefix=prefix,
+        timers=quoted(timers),
+    )
+    return {digest: unquoted(name) for digest, name in found}
 
 
 def _claiming(committed: str) -> str:
@@ -289,9 +308,11 @@ class OutboxTable:
 
     def oldest(self, seconds: int) -> Row | None:
         """Return the oldest row if it has been waiting for at least ``seconds``."""
+        is_own, sets = self._own_sets()
         found = self._execute(
-            f"SELECT {', '.join(Row._fields)} FROM {{table}} WHERE prefix = :prefix "
-            f"AND created <= {{now}} - {seconds * 1000} ORDER BY created, digest LIMIT 1"
+            f"SELECT {', '.join(Row._fields)} FROM {{table}} WHERE prefix = :prefix AND {is_own} "
+            f"AND created <= {{now}} - {seconds * 1000} ORDER BY created, digest LIMIT 1",
+            **sets,
         )
         return Row._make(found[0]) if found else None
 
@@ -300,8 +321,12 @@ class OutboxTable:
         return int(self._execute("SELECT {now}")[0][0])
 
     def count_created_before(self, time: int) -> int:
+        is_own, sets = self._own_sets()
         [(count,)] = self._execute(
-            "SELECT COUNT(*) FROM {table} WHERE prefix = :prefix AND created <= :time", time=time
+            f"SELECT COUNT(*) FROM {{table}} WHERE prefix = :prefix AND {is_own} "
+            "AND created <= :time",
+            time=time,
+            **sets,
         )
         return int(count)
 
@@ -311,12 +336,8 @@ class OutboxTable:
         ]
 
     def names(self, timers: str) -> dict[str, str]:
-        """Return the names of the timers in the set ``timers`` that have a row, keyed by digest."""
-        found = self._execute(
-            "SELECT digest, name FROM {table} WHERE prefix = :prefix AND timers = :timers",
-            timers=quoted(timers),
-        )
-        return {digest: unquoted(name) for digest, name in found}
+        with self._connect() as connection:
+            return read_names(connection, self.backend.prefix, timers)
 
     def backlog(self) -> Backlog:
         if self.access() is Access.MISSING:
@@ -369,10 +390,12 @@ class OutboxTable:
         self._write("UPDATE {table} SET committed = :time", condition, time=time, **parameters)
 
     def claim_leftovers(self) -> list[Claim]:
+        is_own, sets = self._own_sets()
         condition = f"claimed_until <= {{now}} AND created <= {{now}} - {GRACE_SECONDS * 1000}"
+        condition += f" AND {is_own}"
         # Check with a read first, so that an idle worker does not take SQLite's write lock.
         if not self._execute(
-            f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition} LIMIT 1"
+            f"SELECT 1 FROM {{table}} WHERE prefix = :prefix AND {condition} LIMIT 1", **sets
         ):
             return []
         # Shuffle the rows by ordering on the random change_id.  In insertion (digest) order,
@@ -381,15 +404,25 @@ class OutboxTable:
         condition += f" ORDER BY claimed_until, change_id LIMIT {BATCH_ROWS}"
         # If a row has no commit time, use the current time on its writer's clock, which may differ
         # from the database's clock.  That time is ``called`` plus the row's age.
-        return self._write(_claiming("called + {now} - created"), condition)
+        return self._write(_claiming("called + {now} - created"), condition, **sets)
 
     def delete(self, rows: Collection[Row]) -> list[str]:
         """Delete ``rows``, except locked or changed ones, and return the deleted digests."""
         digests, parameters = sql_list("digest", [row.digest for row in rows])
         changes, more = sql_list("change", [row.change_id for row in rows])
         condition = f"digest IN {digests} AND change_id IN {changes}"
-        deleted = self._write("DELETE FROM {table}", condition, **parameters, **more)
-        return [each.digest for each in deleted]
+        # The row's receipt is dropped after this.  If a crash brought the row back, it would be
+        # applied again.
+        template = _on_unlocked_rows("DELETE FROM {table}", condition, "digest, {durable}")
+        return [digest for digest, _ in self._execute(template, **parameters, **more)]
+
+    def _own_sets(self) -> tuple[str, dict[str, Any]]:
+        """Return a condition that excludes the rows of other programs, and its parameters."""
+        sets = self.backend.relayed_sets
+        if sets is None:
+            return "TRUE", {}
+        listed, parameters = sql_list("set", map(quoted, sets))
+        return f"timers IN {listed}", parameters
 
     def _write(self, statement: str, condition: str, **parameters: object) -> list[Claim]:
         template = _on_unlocked_rows(statement, condition, "digest, change_id, timers")
@@ -413,6 +446,7 @@ class OutboxTable:
             now=_NOW[vendor],
             skip_locked=_SKIP_LOCKED[vendor],
             identity=IDENTITY[vendor],
+            durable=DURABLE[vendor],
         )
         limit = busy_timeout(self.backend, connection, self.busy_seconds)
         with limit if vendor == "sqlite" else nullcontext():

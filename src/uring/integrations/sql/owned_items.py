@@ -13,8 +13,10 @@ from attrs import define, frozen
 from uring.client.problems import Problem
 from uring.client.values import Data
 from uring.client.wrappers import core_of
-from uring.integrations.sql.backend import Backend, Connection, driver_codes
+from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.database_errors import driver_codes
 from uring.integrations.sql.fence_table import Fences, atomic_while_held, require_held
+from uring.integrations.sql.item_connections import turn_to_connect
 
 GRACE_SECONDS = 5.0
 """How long a transaction can keep waiting for its item's row before that counts as a problem."""
@@ -98,11 +100,20 @@ def fenced_transaction(backend: Backend, connection: Connection, item: Any) -> I
 def _lock_row(block: ExitStack, backend: Backend, connection: Connection, item: Any) -> None:
     """Enter the item's transaction in ``block``, and report a long wait for its row."""
     check = partial(Fences(backend, connection).check_token, _Holder(item))
+    # An item that has a connection already must not wait for items that wait for the pool.
+    end_turn = None if connection.is_open else block.enter_context(turn_to_connect(backend, item))
+    block.enter_context(connection.closed_if_opened())
     problem = Problem(backend.context, item.title, GRACE_SECONDS)
-    report = partial(
-        problem.report,
-        "is waiting for another transaction, such as that of a paused owner or an enclosing block",
-    )
+
+    def report() -> None:
+        problem.report(
+            "is waiting for another transaction, such as that of a paused owner or an enclosing "
+            "block"
+        )
+        # Otherwise, a few locked rows would stop all other items.
+        if end_turn is not None:
+            end_turn()
+
     try:
         block.enter_context(atomic_while_held(backend, connection, item, check, report))
     finally:

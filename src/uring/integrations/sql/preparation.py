@@ -33,6 +33,20 @@ def phase_of(run: Holder) -> Phase | None:
     return None if execution is None else execution.phase
 
 
+def note_answer(run: Holder) -> None:
+    """Record that the database still answers, although the preparation is taking long."""
+    if (execution := _execution_of(run)) is not None:
+        execution.heard_at = core_of(run)._runtime.seconds()
+
+
+def note_disconnect(run: Holder) -> bool:
+    """Record that the job has lost its connection, and return whether that is still excused."""
+    if (execution := _execution_of(run)) is None:
+        return False
+    execution.is_disconnected = True
+    return execution.excuses_disconnect
+
+
 def mark_skipped(run: Holder) -> None:
     """Record the attempt as skipped rather than succeeded, because the job did not take effect."""
     if (execution := _execution_of(run)) is not None:

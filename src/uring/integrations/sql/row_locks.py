@@ -7,7 +7,8 @@ from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from typing import TypeVar
 
 from uring.client.locks.errors import LockTimeout
-from uring.integrations.sql.backend import Backend, Connection, driver_codes
+from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.database_errors import driver_codes
 
 T = TypeVar("T")
 _LOCK_NOT_AVAILABLE = "55P03"
@@ -56,7 +57,8 @@ def _lock_timeout(connection: Connection, seconds: float) -> Iterator[None]:
         f"SELECT current_setting('lock_timeout'), {change}", limit=f"{_milliseconds(seconds)}ms"
     )
     try:
-        yield
+        with connection.waiting_for_locks(seconds):
+            yield
     except Exception as error:
         if _LOCK_NOT_AVAILABLE in driver_codes(error):
             raise RowBusy from error

@@ -1,13 +1,15 @@
 """Prepares an outbox for ``trigger`` and ``cancel_many``, which go directly to the cluster.
 
-A committed change that is still in the outbox would otherwise undo these calls.  ``timers`` is a
-Timers object from the blocking or asyncio client, and ``access`` is the result of
-``outbox.access()``.
+A change that is still in the outbox would otherwise undo these calls.  ``timers`` is a Timers
+object from the blocking or asyncio client, and ``access`` is the result of ``outbox.access()``.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
+
+from attrs import frozen
 
 from uring.client.argument_checks import check_text
 from uring.client.jobs.timers.records import check_concurrency_key
@@ -17,54 +19,111 @@ from uring.integrations.sql.backend import unquoted
 from uring.integrations.sql.fence_table import look
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_fences import Fence, fence_key
-from uring.integrations.sql.outbox_table import Row
-from uring.integrations.sql.table_access import Access
+from uring.integrations.sql.outbox_table import BATCH_ROWS, Row, read_names, read_rows
+from uring.integrations.sql.table_access import Access, outbox_access
 from uring.integrations.sql.timer_changes import rows_to_cancel
+from uring.utils.batching import batched
 
 
-def before_trigger(timers: Any, name: str, outbox: Outbox, access: Access) -> None:
-    outbox.flush_if_used([row.digest for row in rows_to_cancel(timers, name)], access)
+@frozen
+class Trigger:
+    timers: Any
+    name: str
+
+    def selects(self, name: str) -> bool:
+        return name == self.name
+
+    def prepare(self, outbox: Outbox, access: Access) -> None:
+        outbox.flush_if_used([row.digest for row in rows_to_cancel(self.timers, self.name)], access)
 
 
-def before_cancel_many(
-    timers: Any, prefix: str, concurrency_key: str | None, outbox: Outbox, access: Access
-) -> int:
-    """Relay the pending changes of the timers whose names start with ``prefix``.
+@frozen
+class BulkCancellation:
+    timers: Any
+    prefix: str
+    concurrency_key: str | None
 
-    A full cluster refuses those changes.  In that case, cancel the selected timers among them, and
-    return their count.
-    """
-    check_text("prefix", prefix)
-    key = check_concurrency_key(concurrency_key)
-    if access in (Access.MISSING, Access.FORBIDDEN):
+    def __attrs_post_init__(self) -> None:
+        check_text("prefix", self.prefix)
+        check_concurrency_key(self.concurrency_key)
+
+    def selects(self, name: str) -> bool:
+        return name.startswith(self.prefix)
+
+    def prepare(self, outbox: Outbox, access: Access) -> int:
+        """Relay the committed changes of the timers whose names are selected.
+
+        A full cluster refuses those changes.  In that case, cancel the matching timers among them,
+        and return their count.
+        """
+        if access in (Access.MISSING, Access.FORBIDDEN):
+            return 0
+        names = outbox.table.names(self.timers.name)
+        digests = [digest for digest, name in names.items() if self.selects(name)]
+        try:
+            outbox.flush_if_used(digests, access)
+        except DiskFull:
+            return self._cancel_refused(outbox, outbox.table.read(digests))
         return 0
-    names = outbox.table.names(timers.name)
-    digests = [digest for digest, name in names.items() if name.startswith(prefix)]
-    try:
-        outbox.flush_if_used(digests, access)
-    except DiskFull:
-        return _cancel_refused_timers(timers, key, outbox, outbox.table.read(digests))
-    return 0
+
+    def cancel_uncommitted(self, outbox: Outbox) -> int:
+        """Cancel the matching timers that the caller's transaction has set, in that transaction.
+
+        Returns the count of those that the cluster will not count.
+        """
+        caller = outbox.caller
+        if caller is None:
+            return 0
+        names = []
+        count = 0
+        for digests in batched(sorted(caller.changed), BATCH_ROWS):
+            for row in read_rows(caller.connection, outbox.backend.prefix, digests):
+                if row.set_name != self.timers.name or not self.selects(unquoted(row.name)):
+                    continue
+                stored, pending = _records(outbox, row)
+                if self._matches(pending):
+                    names.append(unquoted(row.name))
+                    count += not self._matches(stored)
+        if names:
+            caller.write(self._cancellations(names))
+        return count
+
+    def _cancel_refused(self, outbox: Outbox, rows: list[Row]) -> int:
+        names = [unquoted(row.name) for row in rows if self._matches(_records(outbox, row)[1])]
+        outbox.overwrite_waiting_rows(self._cancellations(names))
+        # Delete the stored timers now, so that cancel_many() does not count them a second time.
+        for name in names:
+            outbox.backend.wait(self.timers.cancel(name))
+        return len(names)
+
+    def _matches(self, record: Record | None) -> bool:
+        key = check_concurrency_key(self.concurrency_key)
+        return record is not None and key in (None, record.concurrency_key)
+
+    def _cancellations(self, names: list[str]) -> list[Row]:
+        return [row for name in names for row in rows_to_cancel(self.timers, name)]
 
 
-def _cancel_refused_timers(timers: Any, key: str | None, outbox: Outbox, rows: list[Row]) -> int:
-    names = [
-        unquoted(row.name)
-        for row in rows
-        if (record := _record_after(outbox, row)) and key in (None, record.concurrency_key)
-    ]
-    outbox.overwrite_waiting_rows([row for name in names for row in rows_to_cancel(timers, name)])
-    # Delete the stored timers now, so that cancel_many() does not count them a second time.
-    for name in names:
-        outbox.backend.wait(timers.cancel(name))
-    return len(names)
+def is_known_empty(outbox: Outbox, set_name: str, selects: Callable[[str], bool]) -> bool:
+    """Return True if the caller's own connection shows that no selected timer has a row.
+
+    That is the usual case, which then needs no second connection.  SQLite is not asked, because a
+    transaction that has read can no longer wait for its write lock.
+    """
+    caller = outbox.caller
+    if caller is None or caller.connection.vendor == "sqlite":
+        return False
+    if outbox_access(outbox.backend, caller.connection) is not Access.WRITABLE:
+        return False
+    names = read_names(caller.connection, outbox.backend.prefix, set_name)
+    return not any(map(selects, names.values()))
 
 
-def _record_after(outbox: Outbox, row: Row) -> Record | None:
-    """Return the timer as it would be stored if ``row`` were relayed now."""
+def _records(outbox: Outbox, row: Row) -> tuple[Record | None, Record | None]:
+    """Return the timer as it is stored, and as it would be stored if ``row`` were relayed now."""
     backend = outbox.backend
     keys = Keys(row.set_name)
     key = fence_key(keys, row.digest)
     change = Fence.of(key, backend.wait(look(backend, key))).unrelayed(row)
     stored = Record.of(backend.wait(look(backend, keys.timer + unquoted(row.name))))
-    return stored if change is None else change.applied_to(stored, None)
+    return stored, stored if change is None else change.applied_to(stored, None)

@@ -12,7 +12,8 @@ from contextvars import Context
 from enum import Enum
 from typing import NamedTuple
 
-from uring.integrations.sql.backend import Backend, Connection, driver_codes
+from uring.integrations.sql.backend import Backend, Connection
+from uring.integrations.sql.database_errors import driver_codes
 
 IDENTITY = {
     "postgresql": "EXTRACT(EPOCH FROM pg_postmaster_start_time()) || ' ' || current_database()",
@@ -36,6 +37,8 @@ class _Found(NamedTuple):
     access: Access
     has_namesakes: bool = False
     """Whether other schemas have a table of the same name."""
+    name: str = ""
+    """The table's name, qualified by its schema if the database has schemas."""
 
 
 def table_access(connection: Connection, table: str) -> Access:
@@ -45,6 +48,21 @@ def table_access(connection: Connection, table: str) -> Access:
 
 def has_table(connection: Connection, table: str) -> bool:
     return table_access(connection, table) is Access.WRITABLE
+
+
+def pin_outbox(connection: Connection) -> bool:
+    """Keep using this outbox table if the search path changes; return whether it is writable."""
+    found = _find(connection, connection.outbox_table)
+    connection.outbox_table = found.name or connection.outbox_table
+    return found.access is Access.WRITABLE
+
+
+def qualified_name(oid: str) -> str:
+    """Return an SQL expression for the full name of the PostgreSQL table with the ID ``oid``."""
+    return (
+        "(SELECT CAST(CAST(relnamespace AS regnamespace) AS TEXT) || '.' || relname "
+        f"FROM pg_class WHERE oid = {oid})"
+    )
 
 
 def use_shared_table(backend: Backend, connection: Connection) -> None:
@@ -93,27 +111,26 @@ def _find(connection: Connection, table: str) -> _Found:
                 raise
             return _Found(Access.MISSING)
         return _Found(Access.WRITABLE)
-    [(may_insert, read_only, has_namesakes)] = connection.execute(
+    [(may_insert, read_only, has_namesakes, name)] = connection.execute(
         "SELECT has_table_privilege(to_regclass(:name), 'INSERT'), "
         "current_setting('transaction_read_only'), EXISTS (SELECT 1 FROM pg_class "
-        "WHERE relname = :bare AND oid IS DISTINCT FROM to_regclass(:name))",
+        "WHERE relname = :bare AND oid IS DISTINCT FROM to_regclass(:name)), "
+        + qualified_name("to_regclass(:name)"),
         name=table,
         bare=table.rpartition(".")[2],
     )
+    if may_insert is None:
+        return _Found(Access.MISSING, has_namesakes)
     if not may_insert:
-        return _Found(Access.MISSING if may_insert is None else Access.FORBIDDEN, has_namesakes)
-    return _Found(Access.WRITABLE if read_only == "off" else Access.READ_ONLY, has_namesakes)
+        return _Found(Access.FORBIDDEN, has_namesakes, name)
+    return _Found(Access.WRITABLE if read_only == "off" else Access.READ_ONLY, has_namesakes, name)
 
 
 def _look_as_relay(backend: Backend) -> None:
     try:
         with backend.connect() as connection:
-            found = connection.execute(
-                "SELECT CAST(CAST(relnamespace AS regnamespace) AS TEXT), relname FROM pg_class "
-                "WHERE oid = to_regclass(:name)",
-                name=connection.outbox_table,
-            )
+            name = _find(connection, connection.outbox_table).name
     finally:
         backend.release_connection(close=True)
-    for schema, name in found:
-        _shared_tables[backend] = f"{schema}.{name}"
+    if name:
+        _shared_tables[backend] = name

@@ -318,6 +318,7 @@ class AsyncTimerSet(Generic[Data]):
 
         Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
         takes effect immediately, and includes committed timers that are still in the outbox.
+        Timers that the caller's open transaction has set are cancelled in that transaction.
 
         :param concurrency_key: If given, only timers with this key are deleted.
         """

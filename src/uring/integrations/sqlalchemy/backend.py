@@ -5,11 +5,19 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
+from contextlib import (
+    AbstractContextManager,
+    ExitStack,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from sqlalchemy import CursorResult, text
+from sqlalchemy import Connection as SQLAlchemyConnection
+from sqlalchemy import CursorResult, Engine, event, text
 from sqlalchemy.exc import IntegrityError, InvalidRequestError
 from sqlalchemy.orm import Session
 from sqlalchemy.util import await_only, greenlet_spawn
@@ -17,8 +25,16 @@ from sqlalchemy.util import await_only, greenlet_spawn
 from uring.client.jobs.tracing import without_root_spans
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
-from uring.integrations.sqlalchemy.binds import bind_arguments, connection_of
+from uring.integrations.sql.forks import delaying_forks
+from uring.integrations.sqlalchemy.binds import bind_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
+from uring.integrations.sqlalchemy.open_sessions import open_sessions, track_sessions
+from uring.integrations.sqlalchemy.pools import (
+    forget_after_fork,
+    has_one_connection,
+    is_exhausted,
+    spare_engine,
+)
 from uring.integrations.sqlalchemy.scopes import FlaskApplication, removing_scoped_session
 from uring.integrations.sqlalchemy.tables import FENCE, OUTBOX
 
@@ -39,17 +55,24 @@ class SessionConnection(Connection):
     sequence_advice = "advance the sequence with setval()"
     immediate_advice = "take the lock first, or begin transactions with BEGIN IMMEDIATE"
 
-    def __init__(self, session: Session, schema: str | None, *, is_of_job: bool = False) -> None:
-        self._arguments = bind_arguments(session)
-        self.bind = bind = session.get_bind(**self._arguments)
+    def __init__(
+        self,
+        backend: SessionBackend,
+        session: Session,
+        *,
+        is_of_job: bool = False,
+        bind: Engine | None = None,
+    ) -> None:
+        self.context = backend.context
+        self.bind = bind or bind_of(session)
         self._session = session
         self._is_of_job = is_of_job
-        self.vendor = bind.dialect.name
+        self.vendor = self.bind.dialect.name
         if self.vendor not in VENDORS:
             raise InvalidRequestError(f"uring needs PostgreSQL or SQLite, not {self.vendor}")
-        translated = bind.get_execution_options().get("schema_translate_map") or {}
-        schema = translated.get(schema, schema)
-        place = f"{bind.dialect.identifier_preparer.quote_schema(schema)}." if schema else ""
+        translated = self.bind.get_execution_options().get("schema_translate_map") or {}
+        schema = translated.get(backend.schema, backend.schema)
+        place = f"{self.bind.dialect.identifier_preparer.quote_schema(schema)}." if schema else ""
         self.fence_table = place + FENCE
         self.outbox_table = place + OUTBOX
 
@@ -61,29 +84,60 @@ class SessionConnection(Connection):
         return self._run(statement, parameters).rowcount
 
     def _run(self, statement: str, parameters: dict[str, object]) -> CursorResult[Any]:
-        result = self._session.execute(text(statement), parameters, bind_arguments=self._arguments)
-        return cast("CursorResult[Any]", result)
+        with self.own_statement():
+            return self._connection().execute(text(statement), parameters)
+
+    def _connection(self) -> SQLAlchemyConnection:
+        return self._session.connection(bind_arguments={"bind": self.bind})
 
     @contextmanager
     def atomic(self) -> Iterator[None]:
-        session = self._session
+        with without_root_spans(self.context.tracers):
+            driver = self.driver()
         if self.vendor == "sqlite":
             # The sqlite3 driver begins transactions lazily.  Without an explicit BEGIN, the
             # savepoint would be the outermost transaction, and releasing it would commit.
-            if not self.driver().in_transaction:
+            if not driver.in_transaction:
                 self.execute("BEGIN")
-        elif getattr(connection_of(session).connection.dbapi_connection, "autocommit", False):
+        elif getattr(self._connection().connection.dbapi_connection, "autocommit", False):
             raise InvalidRequestError("jobs and locks need transactions; do not use AUTOCOMMIT")
-        if not self._is_of_job:
-            with session.begin_nested():
-                yield
-            return
+        with self.transaction() if self._is_of_job else self._savepoint(driver):
+            yield
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Commit the session after the block, or roll it back if the block raises."""
+        session = self._session
+        driver = self.driver()
         try:
             yield
+            session.flush()
         except BaseException:
-            session.rollback()
+            # If the rollback fails, the connection is gone, and the first error says why.
+            with suppress(Exception), self.own_statement(driver):
+                session.rollback()
             raise
-        session.commit()
+        with ExitStack() as ending:
+            ending.enter_context(self.own_statement(driver, is_commit=True))
+            # The deadline must end before the connection returns to the pool, and hooks run.
+            event.listen(session, "after_commit", lambda _: ending.close(), insert=True)
+            session.commit()
+
+    @contextmanager
+    def _savepoint(self, driver: Any) -> Iterator[None]:
+        # Flush separately, because the application's statements have no deadline.
+        self._session.flush()
+        with ExitStack() as ending, self._session.begin_nested():
+            with self.own_statement(driver):
+                self._connection()  # sends SAVEPOINT
+            try:
+                yield
+                self._session.flush()
+            finally:
+                ending.enter_context(self.own_statement(driver))
+
+    def retire(self) -> None:
+        self._connection().detach()
 
     def on_commit(self, hook: Callable[[], object]) -> None:
         CommitHooks.add(self._session, hook, hook)
@@ -92,7 +146,9 @@ class SessionConnection(Connection):
         self._session.flush()
 
     def driver(self) -> Any:
-        return connection_of(self._session).connection.driver_connection
+        # A connection that was detached from its pool has no driver_connection.
+        adapted = self._connection().connection.dbapi_connection
+        return self.bind.dialect.get_driver_connection(cast("Any", adapted))
 
     def discard(self) -> None:
         self._session.invalidate()
@@ -116,6 +172,8 @@ class SessionBackend(Backend):
         self.flask = FlaskApplication()
         self.flask.remember()
         self.context = context
+        context.reuses_threads = False
+        track_sessions()
         self.schema = schema
         self._prefix = prefix
         self._keep_days = keep_days
@@ -137,12 +195,28 @@ class SessionBackend(Backend):
     @contextmanager
     def connect(self) -> Iterator[Connection]:
         with (
+            self._delaying_forks(),
             without_root_spans(self.context.tracers),
             self.flask.context(),
+            ExitStack() as spares,
             self.unwrap(self.new_session()) as session,
         ):
-            yield SessionConnection(session, self.schema)
-            session.commit()
+            connection = SessionConnection(self, session)
+            engine = connection.bind.engine
+            forget_after_fork(engine)
+            callers = open_sessions(engine.pool)
+            if callers and has_one_connection(engine):
+                yield SessionConnection(self, callers[-1])  # a commit would end its transaction
+                return
+            # Never wait for a pool of which the caller holds a part.
+            if callers and connection.bind is engine and is_exhausted(engine):
+                spare = spares.enter_context(spare_engine(engine))
+                connection = SessionConnection(self, session, bind=spare)
+            with connection.transaction():
+                yield connection
+
+    def _delaying_forks(self) -> AbstractContextManager[object]:
+        return delaying_forks()
 
     def unwrap(self, session: Any) -> Session:
         """Return the blocking Session behind the program's ``session``.
@@ -207,6 +281,9 @@ class AsyncSessionBackend(SessionBackend):
                 "first, and a blocking Session needs Database"
             )
         return cast("Session", found.sync_session)
+
+    def _delaying_forks(self) -> AbstractContextManager[object]:
+        return nullcontext()  # it has no threads, and must not block its event loop
 
     def wait(self, result: Any) -> Any:
         return await_only(result) if inspect.isawaitable(result) else result

@@ -34,6 +34,12 @@ class CommitHooks:
         hooks._connection = connection_of(session)
         return hooks._hooks.setdefault(key, hook)
 
+    @classmethod
+    def get(cls, session: Session, key: Hashable) -> Any:
+        """Return the hook that is registered for ``key``, or None."""
+        hooks = session.info.get(cls)
+        return None if hooks is None else hooks._hooks.get(key)
+
     def _on_commit(self, session: Session) -> None:
         self._is_committed = not session.in_nested_transaction()
 

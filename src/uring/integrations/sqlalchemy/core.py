@@ -9,9 +9,10 @@ from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from attrs import define, field
-from sqlalchemy import MetaData
+from attrs import define, evolve, field
+from sqlalchemy import Connection, MetaData
 from sqlalchemy.exc import InvalidRequestError
+from sqlalchemy.orm import Session
 from sqlalchemy.pool import Pool
 
 from uring.client.argument_checks import check_number, check_text
@@ -21,13 +22,15 @@ from uring.client.wrappers import core_of
 from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.health import database_problems
 from uring.integrations.sql.item_backend import ITEM_OUTBOX, ItemBackend, item_set_name
-from uring.integrations.sql.outbox import Outbox, sets_by_digest, total_backlog
+from uring.integrations.sql.outbox import OpenTransaction, Outbox, sets_by_digest, total_backlog
 from uring.integrations.sql.outbox_table import Backlog, Row
-from uring.integrations.sql.steering import before_cancel_many, before_trigger
+from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_empty
 from uring.integrations.sql.table_access import Access, database_identity, table_access
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
+from uring.integrations.sqlalchemy.open_sessions import open_sessions
+from uring.integrations.sqlalchemy.pools import has_one_connection
 from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
 
 
@@ -98,7 +101,7 @@ class Core:
         def make_lock(seconds: float | None) -> Any:
             return self.client.lock(self.prefixed(name), ttl, wait=seconds, witness=witness)
 
-        connection = SessionConnection(self.backend.unwrap(session), self.backend.schema)
+        connection = SessionConnection(self.backend, self.backend.unwrap(session))
         return fenced_lock(self.backend, connection, make_lock, wait)
 
     def set(self, timers: Any, session: Any, name: str, options: Mapping[str, Any]) -> None:
@@ -116,13 +119,20 @@ class Core:
         self.change(timers.name, session, rows, partial(timers.cancel, name))
 
     def cancel_many(self, timers: Any, prefix: str, concurrency_key: str | None) -> int:
-        outbox = self.outbox
-        cancelled = before_cancel_many(timers, prefix, concurrency_key, outbox, outbox.access())
+        cancellation = BulkCancellation(timers, prefix, concurrency_key)
+        outbox = self._with_caller(self.outbox)
+        cancelled = 0
+        if not is_known_empty(outbox, timers.name, cancellation.selects):
+            cancelled += cancellation.prepare(outbox, outbox.access())
+            cancelled += cancellation.cancel_uncommitted(outbox)
         count: int = self.backend.wait(timers.cancel_many(prefix, concurrency_key=concurrency_key))
         return cancelled + count
 
     def trigger(self, timers: Any, name: str) -> bool:
-        before_trigger(timers, name, self.outbox, self.outbox.access())
+        trigger = Trigger(timers, name)
+        outbox = self._with_caller(self.outbox)
+        if not is_known_empty(outbox, timers.name, trigger.selects):
+            trigger.prepare(outbox, outbox.access())
         exists: bool = self.backend.wait(timers.trigger(name))
         return exists
 
@@ -151,15 +161,49 @@ class Core:
         """Write ``rows`` to the outbox in ``session``.  Without a session, call ``directly()``."""
         outbox = self.outbox if item_set_name(set_name) is None else self.item_outbox
         if session is None:
-            outbox.supersede(set_name, rows, outbox.access())
+            self._with_caller(outbox).supersede(set_name, rows, outbox.access())
             self.backend.wait(directly())
             return
-        session = self.backend.unwrap(session)
+        self._write(outbox, self.backend.unwrap(session), rows)
+
+    def _write(self, outbox: Outbox, session: Session, rows: Sequence[Row]) -> None:
         connection = self._outbox_connection(session)
         if not outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
         hook = CommitHooks.add(session, outbox, _RelayHook(outbox))
         hook.sets.update(sets_by_digest(rows))
+
+    def _with_caller(self, outbox: Outbox) -> Outbox:
+        """Return ``outbox`` along with any transaction that this thread or task has open."""
+        of_relays = self._connection_of_relays()
+        engine = of_relays.bind.engine
+        sessions = [each for each in open_sessions(engine.pool) if each.is_active]
+        if not sessions:
+            return outbox
+        session = next((it for it in sessions if CommitHooks.get(it, outbox)), sessions[-1])
+        hook = CommitHooks.get(session, outbox)
+        is_shared = has_one_connection(engine) or of_relays.bind is not engine
+        caller = OpenTransaction(
+            self._outbox_connection(session),
+            frozenset(hook.sets if hook else ()),
+            partial(self._write, outbox, session),
+            is_shared,
+        )
+        return evolve(outbox, caller=caller)
+
+    def _connection_of_relays(self) -> SessionConnection:
+        """Return a connection for looking up the engine and table names.  It never connects."""
+        backend = self.backend
+        with backend.flask.context():
+            return SessionConnection(backend, backend.unwrap(backend.new_session()))
+
+    def check_bind(self) -> None:
+        if isinstance(self._connection_of_relays().bind, Connection):
+            raise RuntimeError(
+                "the session factory is bound to one connection, which the worker would use "
+                "concurrently; in a test that is rolled back, call run_job() instead of starting "
+                "the worker, or else bind the factory to an engine"
+            )
 
     def _outbox_connection(self, session: Any) -> SessionConnection:
         """Wrap ``session`` in a Connection that uses the outbox table that relays read.
@@ -168,10 +212,8 @@ class Core:
         factory.
         """
         backend = self.backend
-        connection = SessionConnection(session, backend.schema)
-        # This session is used only to look up its engine and table name.  It never connects, so it
-        # does not need to be closed.
-        of_relays = SessionConnection(backend.unwrap(backend.new_session()), backend.schema)
+        connection = SessionConnection(backend, session)
+        of_relays = self._connection_of_relays()
         connection.outbox_table = of_relays.outbox_table
         pool = connection.bind.engine.pool
         if pool is not of_relays.bind.engine.pool and pool not in self._checked_pools:

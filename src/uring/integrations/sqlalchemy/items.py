@@ -20,8 +20,10 @@ from uring.integrations.sql.item_service import (
 )
 from uring.integrations.sql.owned_items import fenced_transaction, local_item
 from uring.integrations.sqlalchemy.backend import SessionConnection
+from uring.integrations.sqlalchemy.binds import connection_of
 from uring.integrations.sqlalchemy.core import Core
 from uring.integrations.sqlalchemy.jobs import STORED
+from uring.integrations.sqlalchemy.pools import discarding_state
 from uring.integrations.sqlalchemy.scopes import as_scoped_session, refusing_commit
 
 _EARLY_COMMIT = (
@@ -102,13 +104,14 @@ class Items:
     def transaction(self, item: Any) -> Iterator[Any]:
         backend = self.core.backend
         with backend.flask.context(), backend.unwrap(given := backend.new_session()) as session:
-            connection = SessionConnection(session, backend.schema, is_of_job=True)
+            connection = SessionConnection(backend, session, is_of_job=True)
             with fenced_transaction(backend, connection, item):
                 fenced = session.get_transaction()
                 # A commit would unlock the item's row in the fence table, so the rest of the block
                 # could write after another worker has taken over the item.
                 with (
                     refusing_commit(session, _EARLY_COMMIT),
+                    discarding_state(connection_of(session)),
                     as_scoped_session(backend.given_sessions, given, session),
                 ):
                     yield given

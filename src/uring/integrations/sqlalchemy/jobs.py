@@ -29,7 +29,9 @@ from uring.integrations.sql.outbox_table import timer_digest
 from uring.integrations.sql.pending_cancellations import OutboxReader, skip_if_superseded
 from uring.integrations.sql.preparation import begin_preparation, end_preparation
 from uring.integrations.sqlalchemy.backend import SessionConnection
+from uring.integrations.sqlalchemy.binds import connection_of
 from uring.integrations.sqlalchemy.core import Core
+from uring.integrations.sqlalchemy.pools import discarding_state
 from uring.integrations.sqlalchemy.scopes import as_scoped_session, refusing_commit
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -160,7 +162,7 @@ class Jobs:
         backend = self.core.backend
         begin_preparation(run)
         with backend.flask.context(), backend.unwrap(given := backend.new_session()) as session:
-            connection = SessionConnection(session, backend.schema, is_of_job=True)
+            connection = SessionConnection(backend, session, is_of_job=True)
             call = partial(self._call_in_session, job, run, given, session)
             return AtomicJob(backend, connection, run, is_local).call_once(call)
 
@@ -170,6 +172,7 @@ class Jobs:
         # skipped.
         with (
             refusing_commit(session, _EARLY_COMMIT),
+            discarding_state(connection_of(session)),
             as_scoped_session(backend.given_sessions, given, session),
         ):
             end_preparation(run)

@@ -43,20 +43,31 @@ class Worker:
         # jobs only relays the outbox, and may never send a request, so it skips that check.
         if self._jobs.declared or self._items.handlers:
             health = partial(worker_health, self._backend.context, health)
-        with (
-            self._runtime.stopped_by_sigterm(self.stop),
-            serving_probes(health_host, health_port, health, self._runtime.threadsafe()),
-        ):
-            self.start()
-            self._backend.wait(self._until_stopped())
+        self._mark_running()
+        try:
+            with (
+                self._runtime.stopped_by_sigterm(self.stop),
+                serving_probes(health_host, health_port, health, self._runtime.threadsafe()),
+            ):
+                self._start()
+                self._backend.wait(self._until_stopped())
+        finally:
+            self._process = None
 
     def start(self) -> None:
+        self._mark_running()
+        self._start()
+
+    def _mark_running(self) -> None:
         if self._is_running:
             raise RuntimeError("the worker of this database is already running")
-        self._process = os.getpid()
+        self._is_stopping = False
         self._services = {}
         self._waiter = None
         self._in_loop = self._runtime.threadsafe()
+        self._process = os.getpid()
+
+    def _start(self) -> None:
         try:
             self._check_tables()
             self._start_declared()
@@ -70,6 +81,7 @@ class Worker:
 
         The database may still be starting, and the worker can wait for it.
         """
+        self._jobs.core.check_bind()
         try:
             self._jobs.core.check_tables()
         except Exception as error:
@@ -158,4 +170,3 @@ class Worker:
                 self._services = {}
                 self._waiter = None
                 self._process = None
-                self._is_stopping = False

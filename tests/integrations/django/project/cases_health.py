@@ -14,7 +14,14 @@ from tests.integrations.django.project import cases_outbox
 from tests.integrations.django.project.jobs import reminders
 from tests.integrations.django.project.models import Effect, effects
 from tests.support.waiting import WAIT_SECONDS
-from uring.integrations.django import health, health_check, lent_connections, outbox, timers
+from uring.integrations.django import (
+    databases,
+    health,
+    health_check,
+    lent_connections,
+    outbox,
+    timers,
+)
 from uring.integrations.django.models import Outbox
 
 
@@ -35,7 +42,7 @@ class HealthTests(cases_outbox.OutboxTestCase):
 
     def test_database_of_a_timer_set_without_a_handler_is_checked(self):
         self.enterContext(mock.patch.object(health_check, "WAIT_SECONDS", WAIT_SECONDS))
-        self.enterContext(mock.patch.object(outbox, "_timer_databases", set()))
+        self.enterContext(mock.patch.dict(databases.timer_sets, clear=True))
         with transaction.atomic("other"), mock.patch.object(outbox, "relay_on_commit"):
             timers("invoices", using="other").set("a", after=60)
         Outbox.objects.using("other").update(created=F("created") - 60_000)

@@ -16,7 +16,7 @@ from tests.integrations.django.project.cases_outbox import commit, not_relayed, 
 from tests.integrations.django.project.jobs import reminders
 from tests.support.waiting import WAIT_SECONDS, wait_until
 from uring.errors import Unavailable
-from uring.integrations.django import backlog, client, start_relay, timers
+from uring.integrations.django import backlog, client, databases, start_relay, timers
 from uring.integrations.django import outbox as django_outbox
 from uring.integrations.django.backend import DjangoConnection
 from uring.integrations.sql import outbox_problems, outbox_sweeper
@@ -26,7 +26,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
     def setUp(self):
         super().setUp()
         self.enterContext(mock.patch.dict(django_outbox._has_outbox, clear=True))
-        self.enterContext(mock.patch.object(django_outbox, "_timer_databases", set()))
+        self.enterContext(mock.patch.dict(databases.timer_sets, {None: {"reminders"}}, clear=True))
         self.enterContext(mock.patch.object(outbox_sweeper, "SWEEP_SECONDS", 0.05))
         self.enterContext(mock.patch.object(outbox_problems, "GRACE_SECONDS", 0))
 
@@ -123,7 +123,7 @@ class RelayTests(cases_outbox.OutboxTestCase):
         self.assertEqual(stored(), {"a": None})
 
     @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
-    def test_relay_leaves_a_read_only_connection_of_the_pool(self):
+    def test_relay_does_not_use_the_read_only_connections_of_the_pool(self):
         def make_idle_connections_read_only():
             held = [connection.pool.getconn() for _ in range(connection.pool.max_size - 1)]
             for each in held:
@@ -135,10 +135,9 @@ class RelayTests(cases_outbox.OutboxTestCase):
             reminders.set("a", after=60)
         make_idle_connections_read_only()
         self.addCleanup(connection.pool.drain)
-        with self.assertLogs("uring.django", "WARNING") as logs:
+        with self.assertNoLogs("uring.django", "WARNING"):
             start_relay()
             wait_until(stored)
-        self.assertIn("read-only", logs.output[0])
 
     @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
     def test_direct_cancel_follows_a_waiting_set_after_its_connection_was_lost(self):

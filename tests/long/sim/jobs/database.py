@@ -104,6 +104,7 @@ class SimConnection(Connection):
     def __init__(self, database, process, driver):
         self.when_committed = []
         """Called at the very moment of the commit, for the model."""
+        self.context = process.client._context
         self._database = database
         self._process = process
         self._driver = driver

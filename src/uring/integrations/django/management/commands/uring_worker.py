@@ -10,7 +10,7 @@ from threading import Event, Thread
 from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError, CommandParser
-from django.db import OperationalError, connections
+from django.db import OperationalError
 
 from uring.client.health import worker_health
 from uring.client.problems import Problem
@@ -18,10 +18,11 @@ from uring.client.sync import Schedule, Timers
 from uring.client.wrappers import core_of
 from uring.errors import UringError
 from uring.integrations.django.assignment_sets import item_handlers
+from uring.integrations.django.databases import outbox_databases, unpooled
 from uring.integrations.django.health_check import health
 from uring.integrations.django.lazy_client import client, context
 from uring.integrations.django.models import Fence, ItemOutbox
-from uring.integrations.django.outbox import outbox_databases, start_relay
+from uring.integrations.django.outbox import start_relay
 from uring.integrations.django.registry import add_job_hooks, jobs
 from uring.integrations.health_port import LOOPBACK, serving_probes
 from uring.integrations.sql.database_errors import is_outage
@@ -79,18 +80,19 @@ class Command(BaseCommand):
         needed |= {
             (each.using, ItemOutbox._meta.db_table)
             for each in item_handlers
-            if each.using in outbox_databases(None)
+            if each.using in outbox_databases()
         }
         for using, table in sorted(needed):
+            connection = unpooled(using)  # a pool would hide why it cannot connect
             try:
-                tables = connections[using].introspection.table_names()
+                tables = connection.introspection.table_names()
             except OperationalError as error:
                 if not is_outage(error):
                     raise CommandError(f"cannot use the database {using!r}: {error}") from None
                 self.stderr.write(f"The worker starts without the database {using!r}: {error}")
                 continue
             finally:
-                connections[using].close()
+                connection.close()
             if table not in tables:
                 raise CommandError(
                     f"the database {using!r} has no table {table}; "

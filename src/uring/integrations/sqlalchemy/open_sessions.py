@@ -1,0 +1,59 @@
+"""Finds the caller's open transactions, for calls such as ``trigger`` that take no session."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import NamedTuple
+from weakref import ReferenceType, ref
+
+from sqlalchemy import Connection, event
+from sqlalchemy.orm import Session, SessionTransaction
+from sqlalchemy.pool import Pool
+
+
+class _Begun(NamedTuple):
+    session: ReferenceType[Session]
+    connection: ReferenceType[Connection]
+    owner: object
+    """The thread and task.  Others inherit the context, but must not use the session."""
+
+    def is_open(self) -> bool:
+        connection = self.connection()
+        if connection is None or self.session() is None:
+            return False
+        return self.owner == _owner() and connection.in_transaction()
+
+
+_begun: ContextVar[tuple[_Begun, ...]] = ContextVar("begun", default=())
+
+
+def track_sessions() -> None:
+    if not event.contains(Session, "after_begin", _on_begin):
+        event.listen(Session, "after_begin", _on_begin)
+
+
+def open_sessions(pool: Pool) -> list[Session]:
+    """Return the sessions in which this thread or task holds a connection of ``pool``."""
+    found = []
+    for each in _begun.get():
+        session = each.session()
+        connection = each.connection()
+        if each.is_open() and session and connection and connection.engine.pool is pool:
+            found.append(session)
+    return found
+
+
+def _on_begin(session: Session, transaction: SessionTransaction, connection: Connection) -> None:
+    if transaction.parent is None:
+        still_open = [each for each in _begun.get() if each.is_open()]
+        _begun.set((*still_open, _Begun(ref(session), ref(connection), _owner())))
+
+
+def _owner() -> object:
+    task = None
+    with suppress(RuntimeError):  # no event loop is running
+        task = asyncio.current_task()
+    return threading.get_ident(), id(task)
