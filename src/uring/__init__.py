@@ -5,7 +5,7 @@ limits, work distribution and live settings.  Programs use :mod:`uring.client`, 
 :mod:`uring.integrations` to commit jobs with their Django or SQLAlchemy transactions.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 
 TYPE_CHECKING = False  # importing ``typing`` would slow down every command
 if not TYPE_CHECKING:  # or type checkers would accept any name
