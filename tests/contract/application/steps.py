@@ -8,6 +8,7 @@ from asyncio import CancelledError
 from contextlib import suppress
 
 from tests.contract.application import configuration
+from uring.client.sync import LockTimeout
 
 
 class Rollback(Exception):
@@ -20,6 +21,8 @@ class Steps(ABC):
     def __init__(self, run=None, item=None):
         self._run = run
         self._item = item
+        self._holder = item
+        """The item, or the latest lock."""
         self._configuration = configuration.load()
         self._results = []
 
@@ -89,7 +92,7 @@ class Steps(ABC):
         time.sleep(seconds)
 
     def wait_lost(self):
-        self._item.wait_lost()
+        self._holder.wait_lost()
 
     # What all frameworks share
 
@@ -102,7 +105,7 @@ class Steps(ABC):
             self.execute(steps)
 
     def lock(self, name, *steps, **options):
-        with self._lock(name, **options):
+        with self._lock(name, **options) as self._holder:
             self.execute(steps)
 
     def rollback(self):
@@ -125,6 +128,8 @@ class Steps(ABC):
         """Note the class of the exception that ``steps`` raise."""
         try:
             self.execute(steps)
+        except LockTimeout:  # also its subclasses
+            self.note(name, "LockTimeout")
         except Exception as error:
             self.note(name, type(error).__name__)
         except CancelledError:

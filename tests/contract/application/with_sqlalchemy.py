@@ -160,7 +160,7 @@ class SqlalchemySteps(Steps):
             super().sleep(seconds)
 
     def wait_lost(self):
-        _wait(self._item.wait_lost())
+        _wait(self._holder.wait_lost())
 
 
 def handle_request(steps):

@@ -38,13 +38,12 @@ def the_next_holder_waits_for_the_outermost_transaction(site, name):
 
 @guarantee()
 def a_lost_lock_rolls_back_only_its_block(site, name):
-    block = do.lock(name, do.write(f"{name}/inside"), do.gate(name))
+    block = do.lock(name, do.write(f"{name}/inside"), do.note(name), do.wait_lost())
     steps = [do.catch(f"{name}/error", block), do.write(f"{name}/outside")]
     holder = site.threads.submit(site.web.commit, *steps)
     site.reach_gate(name)
     for each in site.client.keys(f"{name}/"):
         site.client.revoke(each.lease)
-    site.open_gate(name)
     holder.result()
     expect(site.notes(f"{name}/error"), ["LockLost"])
     expect(site.effects(name), [f"{name}/outside"])
