@@ -16,11 +16,8 @@ import os, signal, sys, threading
 from sqlalchemy import MetaData, NullPool, create_engine
 from sqlalchemy.orm import sessionmaker
 from uring.client.sync import Client
-from uring.integrations.sql.outbox_sweeper import Sweeper
 from uring.integrations.sqlalchemy import Database
 
-# A child that is forked while another thread is inside SQLite inherits its locks.
-Sweeper._sweep = lambda self: False
 engine = create_engine(sys.argv[1], poolclass=NullPool)
 database = Database(Client(), sessionmaker(engine), MetaData())
 database.schedule(cron="0 3 1 1 *", name="yearly")(lambda run, session: None)
@@ -73,6 +70,25 @@ class BlockingTests(OutboxTestCase):
         self.database.stop()
         worker.result(WAIT_SECONDS)
         self.assertFalse(account.is_held)
+
+    def test_stop_before_the_start_does_not_end_the_next_run(self):
+        calls = SimpleQueue()
+        self.timers.handler()(lambda run, session: calls.put(run.timer))
+        self.timers.set(None, "a", after=0.3)
+        self.database.stop()
+        pool = self.enterContext(ThreadPoolExecutor(1))
+        self.addCleanup(self.database.stop)
+        pool.submit(self.database.run)
+        self.assertEqual(calls.get(timeout=WAIT_SECONDS), "a")
+
+    def test_advance_waits_for_a_timer_that_was_set_during_an_outage(self):
+        calls = []
+        self.timers.handler(atomic=False)(lambda run: calls.append(run.timer))
+        with self.database, self.assertLogs("uring"):
+            with self.node.unreachable():
+                self.commit(self.timers.set, "a", after=3600)
+            self.node.advance(hours=2)
+            self.assertEqual(calls, ["a"])
 
     def run_forking_program(self, action):
         arguments = [self.url, str(int(WAIT_SECONDS)), action]

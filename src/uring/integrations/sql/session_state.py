@@ -11,7 +11,7 @@ import re
 _LASTING = re.compile(
     r"""(?:^|;)\s*(?:SET\s+(?!\s|LOCAL\b|TRANSACTION\b|CONSTRAINTS\b)|RESET\b|LISTEN\b
         |CREATE\s+(?:LOCAL\s+)?TEMP)
-    |\bset_config\s*\((?![^;]*?,\s*true\s*\))
+    |\bset_config\s*\((?!(?:[^()]|\([^()]*\))*,\s*true\s*\))
     |\bpg_(?:try_)?advisory_lock""",
     re.IGNORECASE | re.VERBOSE,
 )

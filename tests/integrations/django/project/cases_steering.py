@@ -1,12 +1,16 @@
 """``cancel_many`` and ``trigger``, which take effect immediately."""
 
 from contextlib import suppress
+from unittest import mock
 
 from django.db import transaction
+from django.test import TestCase
 
 from tests.integrations.django.project import cases_outbox
 from tests.integrations.django.project.jobs import reminders
 from tests.integrations.sqlalchemy.outbox_support import full_cluster
+from uring.integrations.django.testing import UringMixin
+from uring.integrations.sql.outbox import Outbox
 
 
 class CancelManyTests(cases_outbox.OutboxTestCase):
@@ -40,3 +44,35 @@ class TriggerTests(cases_outbox.OutboxTestCase):
             reminders.set("a", after=3600)
         with transaction.atomic():
             self.assertTrue(reminders.trigger("a"))
+
+
+class OwnChanges:
+    """A TestCase must show what happens in production."""
+
+    def test_cancel_many_cancels_the_timers_of_its_own_transaction(self):
+        with transaction.atomic():
+            reminders.set_many({"a/1": {"after": 60}, "b": {"after": 60}})
+            self.assertEqual(reminders.cancel_many("a/"), 1)
+        self.apply_timer_changes()
+        self.assertEqual(cases_outbox.stored(), {"b": None})
+
+    def test_trigger_does_not_send_a_change_that_is_rolled_back(self):
+        with suppress(KeyError), transaction.atomic():
+            reminders.set("a", after=60)
+            self.assertFalse(reminders.trigger("a"))
+            raise KeyError
+        self.apply_timer_changes()
+        self.assertEqual(cases_outbox.stored(), {})
+
+
+class OwnChangesInProductionTests(OwnChanges, cases_outbox.OutboxTestCase):
+    def test_failure_of_the_relay_hook_is_logged(self):
+        with (
+            mock.patch.object(Outbox, "after_commit", side_effect=OSError),
+            self.assertLogs("django.db.backends.base", "ERROR"),
+        ):
+            cases_outbox.commit(reminders.set, "a", after=60)
+
+
+class OwnChangesInTestCaseTests(OwnChanges, UringMixin, TestCase):
+    databases = {"default", "other"}

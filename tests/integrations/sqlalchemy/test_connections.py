@@ -1,0 +1,134 @@
+"""uring never waits for its caller's connection or locks, and leaves nothing in a pool."""
+
+import os
+from unittest import mock
+
+from sqlalchemy import StaticPool, make_url, text
+from sqlalchemy.exc import OperationalError
+from sqlalchemy.orm import sessionmaker
+
+from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
+from tests.integrations.sqlalchemy.support import EFFECTS, Base, Effect
+from tests.selection import slow
+from tests.support.waiting import wait_until
+from uring.integrations.sql import backend, deadlines
+from uring.integrations.sqlalchemy import Database
+
+
+class ConnectionsTestCase(OutboxTestCase):
+    def use(self, engine):
+        self.sessions = sessionmaker(engine)
+        self.database = Database(self.client, self.sessions, Base.metadata)
+        self.timers = self.database.timers("reminders")
+
+
+class OpenTransactionTests(ConnectionsTestCase):
+    def test_cancel_many_cancels_the_timers_of_its_own_transaction(self):
+        self.timers.set(None, "a/stored", after=60)
+        with self.sessions.begin() as session:
+            self.timers.set_many(session, {it: {"after": 60} for it in ("a/stored", "a/new", "b")})
+            self.assertEqual(self.timers.cancel_many("a/"), 2)
+        self.assertEqual(self.stored(), {"b": None})
+
+    def test_committed_change_under_the_callers_lock_is_cancelled_despite_a_rollback(self):
+        self.leave_behind(self.timers.set, "a", after=60, data="committed")
+        with self.sessions() as session:
+            self.timers.set(session, "a", after=60, data="rolled back")
+            self.timers.cancel_many()
+        self.relay()
+        self.assertEqual(self.stored(), {})
+
+    def test_trigger_does_not_send_a_change_that_is_rolled_back(self):
+        with self.sessions() as session:
+            self.timers.set(session, "a", after=60)
+            self.assertFalse(self.timers.trigger("a"))
+        self.assertEqual(self.stored(), {})
+
+
+class SingleConnectionTests(ConnectionsTestCase):
+    def test_immediate_calls_neither_commit_nor_roll_back_the_callers_transaction(self):
+        engine = self.new_engine(
+            "sqlite://", poolclass=StaticPool, connect_args={"check_same_thread": False}
+        )
+        Base.metadata.create_all(engine)
+        self.use(engine)
+        for name, end in ("lost", "rollback"), ("kept", "commit"):
+            with self.sessions() as session:
+                session.add(Effect(text=name))
+                session.flush()
+                self.timers.trigger("a")
+                self.timers.cancel_many()
+                self.timers.set(None, "b", after=60)
+                getattr(session, end)()
+        with self.sessions() as session:
+            self.assertEqual(session.scalars(EFFECTS).all(), ["kept"])
+
+    def test_worker_refuses_a_factory_that_is_bound_to_a_connection(self):
+        self.use(self.enterContext(self.engine.connect()))
+        with self.assertRaisesRegex(RuntimeError, "bound to one connection"), self.database:
+            pass
+
+
+@slow
+class PostgresTests(OpenTransactionTests):
+    dialect = "postgresql+psycopg"
+
+    def use_pool_of_one(self):
+        engine = self.new_engine(self.url, pool_size=1, max_overflow=0, pool_timeout=5)
+        self.use(engine)
+        return engine
+
+    def test_caller_that_holds_the_whole_pool_can_cancel_a_waiting_change(self):
+        self.leave_behind(self.timers.set, "a", after=60)
+        self.use_pool_of_one()
+        with self.sessions.begin() as session:
+            session.execute(EFFECTS)
+            self.assertEqual(self.timers.cancel_many(), 1)
+
+    def test_setting_of_a_job_does_not_reach_the_next_job(self):
+        self.use_pool_of_one()
+
+        @self.timers.handler()
+        def job(run, session):
+            found = session.scalar(text("SELECT current_setting('app.tenant', true)"))
+            session.execute(text(run.data))
+            return found
+
+        for statement in "SET app.tenant = acme", "SELECT set_config('app.tenant', 'acme', false)":
+            self.database.run_job(job, "a", data=statement)
+            self.assertIsNone(self.database.run_job(job, "b", data="SELECT 1"))
+
+    def test_job_can_switch_to_a_schema_without_the_tables(self):
+        self.sql("CREATE SCHEMA acme")
+
+        @self.timers.handler()
+        def job(run, session):
+            session.execute(text("SET LOCAL search_path = acme"))
+
+        self.timers.set(None, "a", after=0)
+        with self.database:
+            wait_until(lambda: all(each.error for each in self.timers.list()))
+        self.assertEqual(self.stored(), {})
+
+    def test_statement_without_an_answer_raises(self):
+        self.enterContext(mock.patch.object(deadlines, "TICK_SECONDS", 0.05))
+        self.enterContext(mock.patch.object(backend.Connection, "statement_seconds", 0.1))
+        with self.engine.begin() as blocker:
+            blocker.execute(text("LOCK TABLE uring_outbox"))
+            with self.assertRaises(OperationalError) as caught:
+                self.database.backlog()
+        self.assertIn("uring closed the connection", caught.exception.__notes__[0])
+
+    def test_worker_does_not_start_with_a_wrong_user_or_database(self):
+        for wrong in {"username": "nobody"}, {"database": "missing"}:
+            self.use(self.new_engine(make_url(self.url).set(**wrong)))
+            with self.assertRaisesRegex(OperationalError, "does not exist"), self.database:
+                pass
+
+    def test_forked_child_does_not_inherit_the_connection_that_uring_has_opened(self):
+        engine = self.use_pool_of_one()
+        self.database.backlog()
+        child = os.fork()
+        if not child:
+            os._exit(engine.pool.checkedin())
+        self.assertEqual((os.waitpid(child, 0)[1], engine.pool.checkedin()), (0, 1))

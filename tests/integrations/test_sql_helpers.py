@@ -1,0 +1,56 @@
+"""The parts of ``uring.integrations.sql`` that need no database."""
+
+import threading
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.waiting import WAIT_SECONDS
+from uring.integrations.sql import forks
+from uring.integrations.sql.session_state import changes_session
+
+
+class SessionStateTests(SynchronousTestCase):
+    def test_statements_that_outlast_their_transaction_are_recognized(self):
+        for statement in (
+            "SET search_path = acme",
+            "  set  role tenant",
+            "SET SESSION AUTHORIZATION tenant",
+            "SELECT 1; SET app.tenant = 7",
+            "SELECT set_config('app.tenant', %s, false)",
+            "SELECT set_config('app.a', '1', false), set_config('app.b', '1', true)",
+            "CREATE TEMPORARY TABLE work (id int)",
+            "SELECT pg_try_advisory_lock(7)",
+        ):
+            self.assertTrue(changes_session(statement), statement)
+
+    def test_other_statements_keep_the_connection(self):
+        for statement in (
+            "UPDATE orders SET paid = true",
+            "UPDATE orders\nSET paid = true",
+            "SET  LOCAL search_path = acme",
+            "SET CONSTRAINTS ALL IMMEDIATE",
+            "SELECT set_config('lock_timeout', %(limit)s, true)",
+            "SELECT CASE WHEN true THEN set_config('synchronous_commit', 'on', true) END",
+            "SELECT pg_advisory_xact_lock(7)",
+        ):
+            self.assertFalse(changes_session(statement), statement)
+
+
+class ForkTests(SynchronousTestCase):
+    def test_fork_waits_for_a_thread_that_is_inside_the_database(self):
+        self.patch(forks, "WAIT_SECONDS", WAIT_SECONDS)
+        gate = forks._Gate()
+        events = []
+
+        def fork():
+            gate.close()
+            events.append("forked")
+            gate.open()
+
+        forking = threading.Thread(target=fork)
+        with gate.passage():
+            forking.start()
+            forking.join(0.1)
+            events.append("left")
+        forking.join()
+        self.assertEqual(events, ["left", "forked"])
