@@ -14,6 +14,7 @@ class SessionStateTests(SynchronousTestCase):
         for statement in (
             "SET search_path = acme",
             "  set  role tenant",
+            "-- tenant\n/* app */ SET app.tenant = 7",
             "SET SESSION AUTHORIZATION tenant",
             "SELECT 1; SET app.tenant = 7",
             "SELECT set_config('app.tenant', %s, false)",

@@ -1,6 +1,8 @@
 """uring never waits for its caller's connection or locks, and leaves nothing in a pool."""
 
 import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from sqlalchemy import StaticPool, make_url, text
@@ -29,6 +31,13 @@ class OpenTransactionTests(ConnectionsTestCase):
             self.timers.set_many(session, {it: {"after": 60} for it in ("a/stored", "a/new", "b")})
             self.assertEqual(self.timers.cancel_many("a/"), 2)
         self.assertEqual(self.stored(), {"b": None})
+
+    def test_cancel_many_finds_a_transaction_that_another_thread_has_begun(self):
+        with self.sessions.begin() as session, ThreadPoolExecutor(1) as dependency:
+            dependency.submit(session.scalar, EFFECTS).result()
+            self.timers.set(session, "a", after=60)
+            self.assertEqual(self.timers.cancel_many(), 1)
+        self.assertEqual(self.stored(), {})
 
     def test_committed_change_under_the_callers_lock_is_cancelled_despite_a_rollback(self):
         self.leave_behind(self.timers.set, "a", after=60, data="committed")
@@ -118,6 +127,17 @@ class PostgresTests(OpenTransactionTests):
             with self.assertRaises(OperationalError) as caught:
                 self.database.backlog()
         self.assertIn("uring closed the connection", caught.exception.__notes__[0])
+
+    def test_ping_of_a_silent_connection_leads_to_a_new_connection(self):
+        self.enterContext(mock.patch.object(deadlines, "TICK_SECONDS", 0.05))
+        engine = self.new_engine(self.url, pool_pre_ping=True)
+        self.use(engine)
+        with engine.connect() as connection:
+            server = connection.scalar(text("SELECT pg_backend_pid()"))
+        os.kill(server, signal.SIGSTOP)
+        self.addCleanup(os.kill, server, signal.SIGCONT)
+        with mock.patch.object(backend.Connection, "statement_seconds", 2):
+            self.assertEqual(self.database.backlog().size, 0)
 
     def test_worker_does_not_start_with_a_wrong_user_or_database(self):
         for wrong in {"username": "nobody"}, {"database": "missing"}:

@@ -6,6 +6,7 @@ import logging
 import re
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from typing import Any
 
 from attrs import frozen
@@ -20,6 +21,7 @@ from uring.integrations.django.job_connections import release
 from uring.integrations.django.lazy_client import context
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.forks import delaying_forks
+from uring.integrations.sql.pool_checks import BoundedCheck, checking_out
 
 log = logging.getLogger("uring.django")
 _PARAMETER = re.compile(r":(\w+)")
@@ -100,11 +102,7 @@ class DjangoConnection(Connection):
                 release(self._connection)
 
     def retire(self) -> None:
-        # The pool's other connections have probably met the same fate.  Finding that out one by one
-        # could take a deadline for each.  drain() needs psycopg-pool 3.3.
-        pool: Any = getattr(self._connection, "pool", None)
-        if hasattr(pool, "drain"):
-            pool.drain()
+        _drain(getattr(self._connection, "pool", None))
         if not self._connection.in_atomic_block:
             self.discard()
 
@@ -117,7 +115,13 @@ class DjangoConnection(Connection):
         transaction.on_commit(call, self._using, robust=True)
 
     def driver(self) -> Any:
-        self._connection.ensure_connection()
+        if not self.is_open:
+            pool: Any = getattr(self._connection, "pool", None)
+            check = getattr(pool, "_check", None)
+            if check is not None and not isinstance(check, BoundedCheck):
+                pool._check = BoundedCheck(check, on_failure=partial(_drain, pool))
+        with checking_out(self):
+            self._connection.ensure_connection()
         return self._connection.connection
 
     def discard(self) -> None:
@@ -128,6 +132,15 @@ class DjangoConnection(Connection):
 
     def has_required_hooks(self) -> bool:
         return self._commits and not all(robust for _, _, robust in self._connection.run_on_commit)
+
+
+def _drain(pool: Any) -> None:
+    """Replace a pool's connections, because the others have probably met the same fate as one.
+
+    Finding that out one by one could take a deadline for each.  This needs psycopg-pool 3.3.
+    """
+    if hasattr(pool, "drain"):
+        pool.drain()
 
 
 @frozen

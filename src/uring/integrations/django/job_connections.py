@@ -66,9 +66,10 @@ class _StateDetector:
 
     def __call__(self, execute: Any, sql: Any, params: Any, many: bool, context: Any) -> Any:
         connection = context["connection"]
+        text = sql.as_string(connection.connection) if hasattr(sql, "as_string") else str(sql)
         # django-tenants sets the search path for each cursor, so no job depends on the last one's.
-        is_managed = hasattr(connection, "schema_name") and str(sql).startswith("SET search_path")
-        if not is_managed and changes_session(sql):
+        is_managed = hasattr(connection, "schema_name") and text.startswith("SET search_path")
+        if not is_managed and changes_session(text):
             self.changed = connection.connection
         return execute(sql, params, many, context)
 

@@ -19,8 +19,11 @@ RETRY_SECONDS = 10.0
 
 Each hanging call occupies a thread and a connection, so this keeps them from piling up.
 """
-IDLE_SECONDS = 10.0
-"""How long the idle thread waits for a request before it closes its connection and exits."""
+IDLE_SECONDS = 3.0
+"""How long the idle thread waits for a request before it closes its connection and exits.
+
+After a test run, DROP DATABASE waits for that connection for only five seconds.
+"""
 _Request: TypeAlias = tuple[Callable[[], Any], Future[Any]]
 
 

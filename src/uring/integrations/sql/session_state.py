@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 
+_COMMENT = re.compile(r"--[^\n]*|/\*.*?\*/", re.DOTALL)
 _LASTING = re.compile(
     r"""(?:^|;)\s*(?:SET\s+(?!\s|LOCAL\b|TRANSACTION\b|CONSTRAINTS\b)|RESET\b|LISTEN\b
         |CREATE\s+(?:LOCAL\s+)?TEMP)
@@ -17,5 +18,5 @@ _LASTING = re.compile(
 )
 
 
-def changes_session(statement: object) -> bool:
-    return _LASTING.search(str(statement)) is not None
+def changes_session(statement: str) -> bool:
+    return _LASTING.search(_COMMENT.sub(" ", statement)) is not None

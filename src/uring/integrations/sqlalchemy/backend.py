@@ -26,10 +26,16 @@ from uring.client.jobs.tracing import without_root_spans
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
 from uring.integrations.sql.bounded_calls import WAIT_SECONDS, BoundedCalls
 from uring.integrations.sql.forks import delaying_forks
+from uring.integrations.sql.pool_checks import checking_out
 from uring.integrations.sqlalchemy.binds import bind_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks, log
-from uring.integrations.sqlalchemy.open_sessions import open_sessions, track_sessions
+from uring.integrations.sqlalchemy.open_sessions import (
+    is_immediate_call,
+    open_sessions,
+    track_sessions,
+)
 from uring.integrations.sqlalchemy.pools import (
+    bound_pings,
     forget_after_fork,
     has_one_connection,
     is_exhausted,
@@ -70,6 +76,7 @@ class SessionConnection(Connection):
         self.vendor = self.bind.dialect.name
         if self.vendor not in VENDORS:
             raise InvalidRequestError(f"uring needs PostgreSQL or SQLite, not {self.vendor}")
+        bound_pings(self.bind.engine)
         translated = self.bind.get_execution_options().get("schema_translate_map") or {}
         schema = translated.get(backend.schema, backend.schema)
         place = f"{self.bind.dialect.identifier_preparer.quote_schema(schema)}." if schema else ""
@@ -88,7 +95,8 @@ class SessionConnection(Connection):
             return self._connection().execute(text(statement), parameters)
 
     def _connection(self) -> SQLAlchemyConnection:
-        return self._session.connection(bind_arguments={"bind": self.bind})
+        with checking_out(self):
+            return self._session.connection(bind_arguments={"bind": self.bind})
 
     @contextmanager
     def atomic(self) -> Iterator[None]:
@@ -208,8 +216,9 @@ class SessionBackend(Backend):
             if callers and has_one_connection(engine):
                 yield SessionConnection(self, callers[-1])  # a commit would end its transaction
                 return
-            # Never wait for a pool of which the caller holds a part.
-            if callers and connection.bind is engine and is_exhausted(engine):
+            # Never wait for a pool of which the caller may hold a part.
+            may_hold = callers or is_immediate_call.get()
+            if may_hold and connection.bind is engine and is_exhausted(engine):
                 spare = spares.enter_context(spare_engine(engine))
                 connection = SessionConnection(self, session, bind=spare)
             with connection.transaction():

@@ -28,8 +28,9 @@ from uring.integrations.sql.steering import BulkCancellation, Trigger, is_known_
 from uring.integrations.sql.table_access import Access, database_identity, table_access
 from uring.integrations.sql.timer_changes import rows_to_cancel, rows_to_set, rows_to_set_many
 from uring.integrations.sqlalchemy.backend import SessionBackend, SessionConnection
+from uring.integrations.sqlalchemy.binds import connection_of
 from uring.integrations.sqlalchemy.commit_hooks import CommitHooks
-from uring.integrations.sqlalchemy.open_sessions import open_sessions
+from uring.integrations.sqlalchemy.open_sessions import immediate_call, note_open, open_sessions
 from uring.integrations.sqlalchemy.pools import has_one_connection
 from uring.integrations.sqlalchemy.tables import add_outbox, add_tables
 
@@ -118,6 +119,7 @@ class Core:
         rows = rows_to_cancel(timers, name)
         self.change(timers.name, session, rows, partial(timers.cancel, name))
 
+    @immediate_call()
     def cancel_many(self, timers: Any, prefix: str, concurrency_key: str | None) -> int:
         cancellation = BulkCancellation(timers, prefix, concurrency_key)
         outbox = self._with_caller(self.outbox)
@@ -128,6 +130,7 @@ class Core:
         count: int = self.backend.wait(timers.cancel_many(prefix, concurrency_key=concurrency_key))
         return cancelled + count
 
+    @immediate_call()
     def trigger(self, timers: Any, name: str) -> bool:
         trigger = Trigger(timers, name)
         outbox = self._with_caller(self.outbox)
@@ -161,7 +164,8 @@ class Core:
         """Write ``rows`` to the outbox in ``session``.  Without a session, call ``directly()``."""
         outbox = self.outbox if item_set_name(set_name) is None else self.item_outbox
         if session is None:
-            self._with_caller(outbox).supersede(set_name, rows, outbox.access())
+            with immediate_call():
+                self._with_caller(outbox).supersede(set_name, rows, outbox.access())
             self.backend.wait(directly())
             return
         self._write(outbox, self.backend.unwrap(session), rows)
@@ -170,6 +174,7 @@ class Core:
         connection = self._outbox_connection(session)
         if not outbox.add(connection, rows):
             raise _missing(connection.outbox_table)
+        note_open(session, connection_of(session))
         hook = CommitHooks.add(session, outbox, _RelayHook(outbox))
         hook.sets.update(sets_by_digest(rows))
 

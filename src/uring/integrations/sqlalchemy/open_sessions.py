@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import NamedTuple
 from weakref import ReferenceType, ref
@@ -28,6 +29,17 @@ class _Begun(NamedTuple):
 
 
 _begun: ContextVar[tuple[_Begun, ...]] = ContextVar("begun", default=())
+is_immediate_call: ContextVar[bool] = ContextVar("is_immediate_call", default=False)
+"""Whether such a call is in progress.  Its caller can hold connections that are not known here."""
+
+
+@contextmanager
+def immediate_call() -> Iterator[None]:
+    previous = is_immediate_call.set(True)
+    try:
+        yield
+    finally:
+        is_immediate_call.reset(previous)
 
 
 def track_sessions() -> None:
@@ -46,10 +58,15 @@ def open_sessions(pool: Pool) -> list[Session]:
     return found
 
 
+def note_open(session: Session, connection: Connection) -> None:
+    """Note that the caller uses ``session``, which another thread may have begun, as in FastAPI."""
+    others = [it for it in _begun.get() if it.is_open() and it.connection() is not connection]
+    _begun.set((*others, _Begun(ref(session), ref(connection), _owner())))
+
+
 def _on_begin(session: Session, transaction: SessionTransaction, connection: Connection) -> None:
     if transaction.parent is None:
-        still_open = [each for each in _begun.get() if each.is_open()]
-        _begun.set((*still_open, _Begun(ref(session), ref(connection), _owner())))
+        note_open(session, connection)
 
 
 def _owner() -> object:

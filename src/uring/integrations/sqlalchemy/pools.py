@@ -10,6 +10,7 @@ from weakref import WeakSet
 
 from sqlalchemy import Connection, Engine, QueuePool, SingletonThreadPool, StaticPool, event
 
+from uring.integrations.sql.pool_checks import BoundedCheck
 from uring.integrations.sql.session_state import changes_session
 
 _used_engines: WeakSet[Engine] = WeakSet()
@@ -28,6 +29,14 @@ def _replace_pools() -> None:
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_replace_pools)
+
+
+def bound_pings(engine: Engine) -> None:
+    """Give a deadline to ``pool_pre_ping`` when uring asks for a connection."""
+    dialect: Any = engine.dialect
+    is_pinged = dialect.name == "postgresql" and getattr(engine.pool, "_pre_ping", False)
+    if is_pinged and not isinstance(dialect.do_ping, BoundedCheck):
+        dialect.do_ping = BoundedCheck(dialect.do_ping, dialect.get_driver_connection)
 
 
 def has_one_connection(engine: Engine) -> bool:
