@@ -93,6 +93,7 @@ class PostgresTests(OpenTransactionTests):
         with self.sessions.begin() as session:
             session.execute(EFFECTS)
             self.assertEqual(self.timers.cancel_many(), 1)
+            self.assertEqual(self.database.health().problems, [])
 
     def test_setting_of_a_job_does_not_reach_the_next_job(self):
         self.use_pool_of_one()

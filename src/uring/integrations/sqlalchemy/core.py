@@ -142,7 +142,11 @@ class Core:
     def health(self) -> Health:
         # The queries run in another thread, which cannot see the caller's application.
         self.backend.flask.remember()
-        problems = database_problems(self.backend, self.outboxes, self._health_calls.call)
+
+        def call(query: Callable[[], Any]) -> Any:
+            return self._health_calls.call(immediate_call()(query))
+
+        problems = database_problems(self.backend, self.outboxes, call)
         found = self.client.health()
         return Health([*found.problems, *problems], found.notices)
 

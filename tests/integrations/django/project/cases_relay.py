@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import signal
 import socket
 from contextlib import closing
 from threading import Event
@@ -147,3 +148,15 @@ class RelayTests(cases_outbox.OutboxTestCase):
             lost.shutdown(socket.SHUT_RDWR)
         self.assertTrue(reminders.cancel("a"))
         self.assertEqual(backlog().size, 0)
+
+    @skipUnless(cases_outbox.IS_POSTGRESQL, "SQLite has no server")
+    def test_check_of_a_silent_pooled_connection_leads_to_a_new_connection(self):
+        pool = connection.pool
+        self.enterContext(mock.patch.object(pool, "_check", pool.check_connection))
+        self.enterContext(mock.patch.object(DjangoConnection, "statement_seconds", 2))
+        idle = [pool.getconn() for _ in range(pool.max_size - 1)]
+        for each in idle:
+            os.kill(each.info.backend_pid, signal.SIGSTOP)
+            self.addCleanup(os.kill, each.info.backend_pid, signal.SIGCONT)
+            pool.putconn(each)
+        self.assertEqual(self.in_thread(backlog).result(WAIT_SECONDS).size, 0)
