@@ -1,6 +1,7 @@
 """Checks the integrations' guarantees in each setup, and injects each fault at each statement."""
 
 import argparse
+import os
 import sys
 from concurrent.futures import ProcessPoolExecutor, as_completed
 
@@ -27,7 +28,9 @@ def parse_arguments():
         "-k", default="", help="only guarantees and scenarios with this in the name"
     )
     parser.add_argument("--stride", type=int, default=1, help="inject at every Nth statement")
-    parser.add_argument("--jobs", type=int, default=4, help="the number of sites at a time")
+    parser.add_argument(
+        "--jobs", type=int, default=2 * os.cpu_count(), help="the number of sites at a time"
+    )
     parser.add_argument(
         "--wait", type=float, default=WAIT_SECONDS, help="the seconds after which a check fails"
     )

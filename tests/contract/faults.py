@@ -15,8 +15,8 @@ from tests.contract.processes import Process, do
 from tests.contract.sites import Site
 from tests.support.postgres_proxy import PostgresLink
 
-DEADLINE_TIMEOUTS = 10
-"""After this many of the client's timeouts, a frozen statement of uring has missed its deadline."""
+DEADLINE_SECONDS = 45
+"""How long a frozen statement of uring may wait.  The longest documented deadline is 20 s."""
 
 
 class Target(NamedTuple):
@@ -24,7 +24,7 @@ class Target(NamedTuple):
     process: Process
     link: PostgresLink
     has_deadline: bool
-    """Whether the statement is uring's own.  The application's statements wait indefinitely."""
+    """False for the application's own statements, and for documented waits for a row."""
 
 
 class Fault(NamedTuple):
@@ -61,7 +61,7 @@ def frozen(target):
     link = target.link
     link.freeze()
     yield
-    seconds = DEADLINE_TIMEOUTS * target.site.timeout if target.has_deadline else 0.5
+    seconds = DEADLINE_SECONDS if target.has_deadline else 0.5
     has_given_up = link.closed.wait(seconds)
     link.kill()  # as TCP keepalives would
     if target.has_deadline and not has_given_up:

@@ -1,6 +1,7 @@
 """Runs the guarantees of a setup, or repeats its scenarios with a fault at each statement."""
 
 import logging
+import re
 import sys
 import time
 import traceback
@@ -25,6 +26,9 @@ LOG_CHARACTERS = 1500
 
 log = logging.getLogger(__name__)
 _numbers = count()
+_WITHOUT_DEADLINE = re.compile(r"contract_|search_path|^INSERT INTO \S*uring_(item_)?outbox")
+"""The application's queries, those of django-tenants, and changes that wait for their row."""
+_TRANSACTION_CONTROL = re.compile("BEGIN|COMMIT|ROLLBACK|SAVEPOINT|RELEASE")
 
 
 @define
@@ -45,6 +49,7 @@ class Result:
         output = site.worker.log.read_text()[-LOG_CHARACTERS:]
         error = traceback.format_exc(limit=-4)
         self.failures.append(f"{command}\n{where}{error}The end of the worker's log:\n{output}")
+        log.info("%s: FAILED %s%s", self.setup, where, error)
         site.recover()
 
 
@@ -129,11 +134,12 @@ def _statements_of(site, scenario):
 
 
 def _has_deadline(scenario, statement):
-    text = statement.text
-    # django-tenants sets the search path before the application's statements, too.
-    if "contract_" in text or "search_path" in text:
+    if _WITHOUT_DEADLINE.search(statement.text):
         return False
-    return scenario.is_in_job or "uring_" in text
+    if scenario.process == "web" and _TRANSACTION_CONTROL.match(statement.text):
+        # A request's own transaction ends after a write to the application's table.
+        return statement.text.startswith("COMMIT") and "uring_" in statement.previous
+    return True
 
 
 def _play_with_fault(site, scenario, statement, fault):

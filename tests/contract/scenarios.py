@@ -17,8 +17,6 @@ class Scenario(NamedTuple):
     process: str
     """The site's process whose statements meet the faults."""
     needs: frozenset
-    is_in_job: bool
-    """Whether uring begins and commits the transactions, rather than the application."""
     waits_for_sweep: bool
     """Whether it spans several sweeps of the outbox, whose statements are tried only once."""
 
@@ -26,9 +24,9 @@ class Scenario(NamedTuple):
 SCENARIOS = []
 
 
-def scenario(process, *needs, is_in_job=False, waits_for_sweep=False):
+def scenario(process, *needs, waits_for_sweep=False):
     def register(function):
-        SCENARIOS.append(Scenario(function, process, frozenset(needs), is_in_job, waits_for_sweep))
+        SCENARIOS.append(Scenario(function, process, frozenset(needs), waits_for_sweep))
         return function
 
     return register
@@ -97,7 +95,7 @@ def relay_leftover(site, name):
     expect(site.timer_data(name), {name: None})
 
 
-@scenario("worker", is_in_job=True)
+@scenario("worker")
 def atomic_job(site, name):
     """The handler has no retries, so the fault must not count against the job."""
     site.start_job("atomic", name, do.write(name), set_timer(name))
@@ -107,14 +105,14 @@ def atomic_job(site, name):
     expect(site.timer_data(name), {name: None})
 
 
-@scenario("worker", is_in_job=True)
+@scenario("worker")
 def plain_job(site, name):
     site.start_job("plain", name, do.note(name))
     expect(site.finish_jobs("plain", name), [])
     expect(bool(site.notes(name)), True)
 
 
-@scenario("worker", is_in_job=True)
+@scenario("worker")
 def schedule(site, name):
     expect(site.run_schedule(), 1)
 
@@ -134,7 +132,7 @@ def delay_task(site, name):
     expect(len(set(site.sent_tasks(name))), int(has_committed))
 
 
-@scenario("worker", "celery", is_in_job=True, waits_for_sweep=True)
+@scenario("worker", "celery", waits_for_sweep=True)
 def relay_and_send_task(site, name):
     with site.web.to_cluster.down():
         insist(site, send_now(name))

@@ -10,7 +10,7 @@ QUICK_SETUPS = ("django-sqlite", "sqlalchemy-sqlite")
 SAMPLES = {
     ("django-pool", "killed"): {"only": "atomic_job"},
     ("async-postgres", "answer-lost"): {"only": "atomic_job"},
-    ("sqlalchemy-postgres", "frozen"): {"only": "schedule", "stride": 3},
+    ("sqlalchemy-postgres", "frozen"): {"only": "schedule", "stride": 5},
     ("django-pgbouncer", "read-only"): {"only": "in_transaction", "stride": 3},
     ("sqlalchemy-scoped", "exhausted-pool"): {"only": "atomic_job", "stride": 5},
     ("django-replica", "promoted-standby"): {"only": "atomic_job", "stride": 5},

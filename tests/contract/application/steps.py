@@ -156,6 +156,9 @@ class Steps(ABC):
         with (self._configuration.directory / "notes").open("a") as notes:
             notes.write(json.dumps([name, value]) + "\n")
 
+    def note_sql(self, name, statement):
+        self.note(name, self.sql(statement))
+
     def note_token(self, name):
         self.note(name, self._item.token)
 

@@ -16,7 +16,8 @@ def remove_items(site, prefix):
 @guarantee()
 def only_committed_items_are_served(site, name):
     site.web.commit(do.items("add", f"{name}/rolled-back"), do.rollback())
-    site.web.commit(do.items("add", name, [do.item_transaction(do.write(name))]))
+    savepoint = do.transaction(do.items("remove", name), do.rollback())
+    site.web.commit(do.items("add", name, [do.item_transaction(do.write(name))]), savepoint)
     site.wait(lambda: site.effects(name), "the item is served")
     site.drain_outbox()
     expect([each.name for each in site.items.list(name)], [name])

@@ -56,6 +56,17 @@ def a_job_starts_without_the_state_of_the_previous_one(site, name):
     expect(site.notes(name), [False] * 4)
 
 
+@guarantee("pool")
+def a_pool_passes_no_setting_to_the_next_job(site, name):
+    count = POOL_SIZE + 1  # At least one connection would be used twice.
+    look = do.note_sql(name, "SELECT current_setting('application_name')")
+    change = do.sql(f"SELECT set_config('application_name', '{name}', false)")
+    for number in range(count):
+        site.start_job("serial", f"{name}/{number}", look, change)
+    expect(site.finish_jobs("serial", name), [])
+    expect(site.notes(name), [""] * count)
+
+
 @guarantee("tenants")
 def a_job_starts_without_the_tenant_of_the_previous_one(site, name):
     for number in range(4):

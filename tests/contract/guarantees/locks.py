@@ -1,5 +1,6 @@
 """The section "Locks" of docs/reference/django.md, which also holds for SQLAlchemy."""
 
+from tests.contract.guarantees.outbox import set_timer
 from tests.contract.guarantees.registry import guarantee
 from tests.contract.processes import do
 from tests.contract.sites import expect
@@ -38,7 +39,9 @@ def the_next_holder_waits_for_the_outermost_transaction(site, name):
 
 @guarantee()
 def a_lost_lock_rolls_back_only_its_block(site, name):
-    block = do.lock(name, do.write(f"{name}/inside"), do.note(name), do.wait_lost())
+    block = do.lock(
+        name, do.write(f"{name}/inside"), set_timer(name), do.note(name), do.wait_lost()
+    )
     steps = [do.catch(f"{name}/error", block), do.write(f"{name}/outside")]
     holder = site.threads.submit(site.web.commit, *steps)
     site.reach_gate(name)
@@ -46,4 +49,6 @@ def a_lost_lock_rolls_back_only_its_block(site, name):
         site.client.revoke(each.lease)
     holder.result()
     expect(site.notes(f"{name}/error"), ["LockLost"])
+    site.drain_outbox()
+    expect(site.timer_data(name), {})
     expect(site.effects(name), [f"{name}/outside"])

@@ -71,14 +71,19 @@ def a_change_survives_an_outage_and_the_death_of_its_process(site, name):
 
 
 @guarantee()
-def the_last_commit_wins(site, name):
-    def commit(number):
-        site.web.commit(set_timer(name, number), do.write(f"{name}/{number}"))
+def a_process_relays_its_own_rows_after_an_outage(site, name):
+    with site.worker.to_cluster.down():
+        with site.web.to_cluster.down():
+            site.web.commit(set_timer(name))
+        site.wait(lambda: site.timer_data(name), "the timer reaches the cluster")
 
-    list(site.threads.map(commit, range(3)))
+
+@guarantee()
+def the_last_commit_wins(site, name):
+    list(site.threads.map(site.web.commit, [set_timer(name, number) for number in range(3)]))
     with site.web.to_cluster.down():
-        commit("older")
-    commit("newer")
+        site.web.commit(set_timer(name, "older"))
+    site.web.commit(set_timer(name, "newer"))
     site.drain_outbox()
     expect(site.timer_data(name), {name: "newer"})
 
@@ -111,6 +116,13 @@ def immediate_cancellations_include_pending_rows(site, name):
         do.timers("idle", "cancel", f"{name}/one"),
         do.timers("idle", "cancel_many", f"{name}/many/"),
     )
+    site.drain_outbox()
+    expect(site.timer_data(name), {})
+
+
+@guarantee()
+def cancel_many_includes_the_timers_of_its_own_transaction(site, name):
+    site.web.commit(set_timer(name), do.timers("idle", "cancel_many", name))
     site.drain_outbox()
     expect(site.timer_data(name), {})
 
