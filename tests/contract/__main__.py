@@ -4,9 +4,11 @@ import argparse
 import os
 import sys
 from concurrent.futures import ProcessPoolExecutor, as_completed
+from contextlib import ExitStack
+from functools import partial
 
 from tests.contract.faults import FAULTS
-from tests.contract.runner import NO_FAULT, has_fault, log_checks, run
+from tests.contract.runner import NO_FAULT, has_fault, prepare_process, run
 from tests.contract.setups import SETUPS
 from tests.support.servers import install_servers
 from tests.support.waiting import WAIT_SECONDS
@@ -66,10 +68,10 @@ def main():
     cells = {}
     passed = 0
     has_failed = False
-    initializer = log_checks if arguments.verbose else None
-    with ProcessPoolExecutor(
-        arguments.jobs, initializer=initializer, max_tasks_per_child=1
-    ) as pool:
+    with ExitStack() as stack:
+        prepare = partial(prepare_process, arguments.verbose)
+        pool = ProcessPoolExecutor(arguments.jobs, initializer=prepare, max_tasks_per_child=1)
+        stack.callback(pool.shutdown, cancel_futures=True)
         runs = {
             pool.submit(run, setup, fault, **options): (setup, fault)
             for fault in arguments.faults

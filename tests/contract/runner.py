@@ -2,6 +2,7 @@
 
 import logging
 import re
+import signal
 import sys
 import time
 import traceback
@@ -53,9 +54,12 @@ class Result:
         site.recover()
 
 
-def log_checks():
-    logging.basicConfig(format="%(asctime)s %(message)s", stream=sys.stdout)
-    log.setLevel(logging.INFO)
+def prepare_process(is_verbose):
+    """Prepare a process for :func:`run`.  SIGTERM must not leave the site's servers running."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    if is_verbose:
+        logging.basicConfig(format="%(asctime)s %(message)s", stream=sys.stdout)
+        log.setLevel(logging.INFO)
 
 
 def has_fault(setup, fault):
