@@ -27,6 +27,7 @@ LOG_CHARACTERS = 1500
 
 log = logging.getLogger(__name__)
 _numbers = count()
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _WITHOUT_DEADLINE = re.compile(r"contract_|search_path|^INSERT INTO \S*uring_(item_)?outbox")
 """The application's queries, those of django-tenants, and changes that wait for their row."""
 _TRANSACTION_CONTROL = re.compile("BEGIN|COMMIT|ROLLBACK|SAVEPOINT|RELEASE")
@@ -54,9 +55,17 @@ class Result:
         site.recover()
 
 
+def _interrupt_once(number, frame):
+    """Leave the site, and let no second signal keep it from stopping its servers."""
+    for each in _STOP_SIGNALS:
+        signal.signal(each, lambda number, frame: None)
+    raise KeyboardInterrupt
+
+
 def prepare_process(is_verbose):
-    """Prepare a process for :func:`run`.  SIGTERM must not leave the site's servers running."""
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    """Prepare a process of a pool for :func:`run`."""
+    for each in _STOP_SIGNALS:
+        signal.signal(each, _interrupt_once)
     if is_verbose:
         logging.basicConfig(format="%(asctime)s %(message)s", stream=sys.stdout)
         log.setLevel(logging.INFO)

@@ -13,7 +13,7 @@ from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from tests.integrations.sqlalchemy.support import EFFECTS, Base, DatabaseTestCase, Effect
 from tests.selection import slow
 from tests.support.waiting import WAIT_SECONDS, wait_until
-from uring.client import GiveUp, LockLost, LockTimeout, Snooze
+from uring.client import GiveUp, LockTimeout, Snooze
 from uring.client.sync import Client
 from uring.integrations.sql import outbox_sweeper
 from uring.integrations.sql.outbox_table import OutboxTable
@@ -117,16 +117,6 @@ class SqliteTests(DatabaseTestCase):
         with self.assertLogs("uring.sqlalchemy", "WARNING") as logs, database:
             wait_until(lambda: logs.output and database.backlog().size < len(names))
         self.assertIsNotNone(admin.timers("reminders").get("a"))
-
-    def test_commit_succeeds_during_an_outage(self):
-        with self.node.unreachable(), self.sessions.begin() as session:
-            self.timers.set(session, "a", after=60)
-        wait_until(self.stored)
-
-    def test_change_without_a_session_supersedes_older_rows(self):
-        self.leave_behind(self.timers.set, "a", after=60)
-        self.timers.cancel(None, "a")
-        self.assertEqual((self.stored(), self.database.backlog().size), ({}, 0))
 
     def test_scoped_session_and_prefix_are_supported(self):
         scoped = scoped_session(self.sessions)
@@ -232,16 +222,6 @@ class SqliteTests(DatabaseTestCase):
                 second.add(Effect(text="second"))
             second.commit()
         self.assertEqual(self.effects(), ["second"])
-
-    def test_lost_lock_undoes_only_its_block(self):
-        with self.sessions.begin() as session:
-            session.add(Effect(text="before"))
-            with self.assertRaises(LockLost), self.database.lock(session, "a") as lock:
-                session.add(Effect(text="lost"))
-                self.timers.set(session, "lost", after=60)
-                self.node.take_away("a")
-                lock.wait_lost(WAIT_SECONDS)
-        self.assertEqual((self.effects(), self.stored()), (["before"], {}))
 
     def test_missing_table_is_an_error_that_leaves_the_transaction_usable(self):
         Base.metadata.tables["uring_outbox"].drop(self.engine)

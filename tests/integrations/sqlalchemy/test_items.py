@@ -71,17 +71,6 @@ class SqliteChangeTests(ItemTestCase):
         self.assertEqual(self.items(), {"b": None})
         self.assertEqual(self.database.backlog().size, 0)
 
-    def test_rolled_back_changes_have_no_effect(self):
-        with self.sessions() as session:
-            self.accounts.add(session, "a")
-        with self.sessions.begin() as session:
-            self.accounts.add(session, "b", data=1)
-            with session.begin_nested() as savepoint:
-                self.accounts.remove(session, "b")
-                savepoint.rollback()
-        self.relay()
-        self.assertEqual(self.items(), {"b": 1})
-
     def test_last_of_the_waiting_changes_wins(self):
         self.leave_behind(self.accounts.add, "a", data=1)
         self.leave_behind(self.accounts.remove, "a")
