@@ -28,8 +28,12 @@ LOG_CHARACTERS = 1500
 log = logging.getLogger(__name__)
 _numbers = count()
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-_WITHOUT_DEADLINE = re.compile(r"contract_|search_path|^INSERT INTO \S*uring_(item_)?outbox")
-"""The application's queries, those of django-tenants, and changes that wait for their row."""
+_WITHOUT_DEADLINE = re.compile(
+    r"contract_"  # the application's queries
+    r"|^SELECT set_config\(\?, \?, false\)$"  # Django sets a new connection's time zone
+    r"|^SET search_path"  # django-tenants
+    r"|^INSERT INTO \S*uring_(item_)?outbox"  # a change waits for its row
+)
 _TRANSACTION_CONTROL = re.compile("BEGIN|COMMIT|ROLLBACK|SAVEPOINT|RELEASE")
 
 
