@@ -76,7 +76,8 @@ _FINDINGS = {
         "Transfer leadership away from the node. Look for other programs using the disk.",
     ),
     Kind.DISK_FULL: (
-        "The quota is used up, or free disk space is below a threshold. The threshold is "
+        f"At least {disks.QUOTA_SHARE * 100:g} % of the quota is used, "
+        "or free disk space is below a threshold. The threshold is "
         f"{disks.FREE_SHARE * 100:g} % of the disk, capped at {size(disks.FREE_ENOUGH)}. "
         f"The minimum threshold is {size(disks.FREE_MIN)} or twice `--disk-reserve-mb`, "
         "whichever is larger.",

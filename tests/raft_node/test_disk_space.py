@@ -24,6 +24,7 @@ from uring.core.keyspace.commands import (
     Txn,
 )
 from uring.core.keyspace.keys import AUTH
+from uring.core.recipes.locks import lock_key
 from uring.errors import DiskFull
 from uring.raft_node.maintenance.disk_space import CHECK_SECONDS, grows
 from uring.raft_node.peers.messages import Report
@@ -133,6 +134,48 @@ class ReserveTests(NodeTestCase):
         for _ in range(3):
             self.look(harness)
         self.assertIsNone(value(self.answer(harness, put("l", "v"))))
+
+    def over_quota(self) -> NodeHarness:
+        harness = self.leader(quota=1 << 20, free_bytes=lambda: self.free, disk_reserve=RESERVE)
+        for number in range(20):
+            self.answer(harness, put(f"k{number}", "x" * 100_000))
+        harness.node.compaction.flush()
+        for _ in range(3):
+            self.look(harness)
+        return harness
+
+    def test_headroom_admits_work_but_no_new_data(self) -> None:
+        harness = self.over_quota()
+        lease = self.answer(harness, Grant(60_000)).id
+        release = Txn((), (delete("timers/a/run/b"), put("timers/a/timer/b", "{}")))
+        admitted = [put(lock_key("l", lease), "", lease), put("timers/a/paused", ""), release]
+        refused = [
+            put("k", "v", lease),
+            put(lock_key("l", lease), "x" * 100_000, lease),
+            put(lock_key("l", lease), ""),
+            put("assignments/a/item/b", "{}"),
+            Txn((), (put("timers/a/due/1/b", ""), put("timers/a/timer/b", "{}"))),
+            Txn((), (delete("timers/a/run/c"), put("timers/a/timer/b", "{}"))),
+            Txn((), release.then, (Txn((), (put("k", "v"),)),)),
+        ]
+        for command in admitted:
+            self.assertNotIsInstance(self.answer(harness, command), DiskFull)
+        for command in refused:
+            self.assertIsInstance(self.answer(harness, command), DiskFull)
+
+    def test_results_stop_before_locks_do(self) -> None:
+        space = self.watched().node.space
+        commands = put("timers/a/history/b", ""), put("timers/a/failed/b", ""), Grant(1000)
+        for used, expected in (0.0, 1), (0.7, 1), (0.9, 2), (1.0, 3):
+            space.reported(2, True, used)
+            refused = [each for each in commands if space.refusal(each, leader=2)]
+            self.assertEqual(refused, list(commands[:expected]))
+
+    def test_no_headroom_applies_below_the_reserve(self) -> None:
+        harness = self.over_quota()
+        self.free = RESERVE - 1
+        self.look(harness)
+        self.assertIsInstance(self.answer(harness, Grant(1000)), DiskFull)
 
     def test_quota_and_old_values(self) -> None:
         """If only replaced values exceed the quota, the node releases their space by itself."""

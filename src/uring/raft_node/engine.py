@@ -389,6 +389,8 @@ class NodeEngine:
             "backup_last_duration_seconds": backup.last_seconds,
             "backup_interval_seconds": backup.interval_seconds,
             "backup_foreign_clusters": sum(not each.replaced for each in backup.other_clusters),
+            "data_bytes": self.node.space.data_bytes,
+            "quota_bytes": self.context.settings.quota,
             "disk_free_bytes": facts.get("disk_free", -1),
             "uptime_seconds": facts.get("uptime", 0),
             "reactor_delay_max_seconds": self.context.measures.recent_delays.largest,

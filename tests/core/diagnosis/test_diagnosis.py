@@ -180,6 +180,11 @@ class MemberTests(SynchronousTestCase):
         (found,) = findings([answer(1, line(1, age=0.0), line(2), full)])
         self.assertIn("a higher --quota-mb", found.next[0])
 
+    def test_quota_is_reported_from_80_percent(self) -> None:
+        lines = line(2, quota=1000, data_bytes=799), line(3, quota=1000, data_bytes=800)
+        (found,) = findings([answer(1, line(1, age=0.0), *lines)])
+        self.assertEqual((found.subject[:6], found.text), ("node 3", "80 % of its quota is used"))
+
     def test_clock(self) -> None:
         """A clock that differs from most is a finding, also if only other nodes report it."""
         ahead = evolve(answer(2), clock=(3600.0, 0.01))

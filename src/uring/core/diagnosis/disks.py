@@ -24,6 +24,8 @@ SLOW_MEAN_MS = 100.0
 
 This applies even if the test writes were fast.
 """
+QUOTA_SHARE = 0.8
+"""A member is reported once its data takes this share of its quota."""
 MIB = 2**20
 FREE_MIN = 64 * MIB
 FREE_SHARE = 0.05
@@ -32,14 +34,24 @@ FREE_ENOUGH = 2**30
 
 
 def check_space(member: MemberView) -> Finding | None:
-    """Report a member whose quota is used up, or whose disk is nearly full."""
+    """Report a member whose quota or disk is nearly used up."""
+    advice = ["delete keys or timers, or restart the nodes with a higher --quota-mb"]
     if exceeded := [each for each in member.latest.get("faults") or () if "--quota-mb" in each]:
-        advice = ["delete keys, or restart the nodes with a higher --quota-mb"]
-        return Finding(Kind.DISK_FULL, member.name, "its quota is used up", exceeded, advice)
+        has_headroom = member.latest.get("headroom_used", 1) < 1
+        work = "locks and existing jobs continue" if has_headroom else "locks and jobs stop, too"
+        return Finding(
+            Kind.DISK_FULL, member.name, "its quota is used up", [*exceeded, work], advice
+        )
     if _is_full(member):
         free, total, reserve = _space(member)
         data_dir = str(member.latest.get("data_dir") or "DIR")
         return disk_full(member.name, free, total, reserve, data_dir)
+    quota = int(member.latest.get("quota", 0))
+    used = int(member.latest.get("data_bytes", -1))
+    if quota and used >= QUOTA_SHARE * quota:
+        evidence = f"{used / MIB:.0f} MiB of {quota / MIB:.0f} MiB; then new data is rejected"
+        text = f"{100 * used // quota} % of its quota is used"
+        return Finding(Kind.DISK_FULL, member.name, text, [evidence], advice)
     return None
 
 

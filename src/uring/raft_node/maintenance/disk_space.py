@@ -3,7 +3,8 @@
 After a write has failed on a full disk, LevelDB may lose later writes, so the first failed write
 makes the process exit (docs/internals/disk.md).  To avoid that, the node keeps some disk space
 free, called the reserve.  When less than the reserve is free, the node still writes its log, and
-still accepts commands that free space.
+still accepts commands that free space.  Above the quota, it also accepts the writes that
+``headroom.py`` admits.
 
 Every node checks its own disk and publishes the result in its health report, because a follower
 must not accept data that the leader's disk cannot store.
@@ -22,6 +23,7 @@ from uring.core.keyspace.state import Readable
 from uring.core.recipes.partitions import kind_of
 from uring.errors import DiskFull
 from uring.raft_node.context import Context
+from uring.raft_node.maintenance import headroom
 from uring.raft_node.store.records import DATA
 
 CHECK_SECONDS = 1.0
@@ -68,8 +70,10 @@ class DiskSpace:
     context: Context
     _release: Callable[[int], None]
     """A function that reclaims the disk space of deleted keys; see ``Compaction.release_space``."""
-    low: set[int] = field(factory=set, init=False)
-    """The IDs of the nodes that are low on disk space or over their quota."""
+    low: dict[int, float] = field(factory=dict, init=False)
+    """The nodes that are low on disk space or over their quota, with their ``headroom_used``."""
+    data_bytes: int = field(default=0, init=False)
+    """The size of the keys and values, as it is compared with the quota."""
     _next: float = field(default=0.0, init=False)
 
     def tick(self, now: float) -> None:
@@ -79,7 +83,13 @@ class DiskSpace:
         faults = self.context.faults
         before = faults.get("space", "")
         factor = CLEAR_FACTOR if before else 1
-        problem = self._check_reserve(factor) or self._check_quota(factor)
+        database = self.context.directory.state.database
+        sizes = (database.size(DATA + each, DATA + after(each)) for each in (CLIENT, SYSTEM))
+        self.data_bytes = sum(sizes)
+        below_reserve = self._check_reserve(factor)
+        problem = below_reserve or self._check_quota(factor)
+        used = headroom.ALL if below_reserve else self._headroom_used()
+        self.reported(self.context.id, bool(problem), used)
         if problem == before:
             return
         if problem:
@@ -88,7 +98,11 @@ class DiskSpace:
         else:
             self.context.log.warn("enough space is available again: new data is accepted")
             del faults["space"]
-        self.reported(self.context.id, bool(problem))
+
+    def _headroom_used(self) -> float:
+        quota = self.context.settings.quota
+        size = headroom.headroom_bytes(quota, self.context.directory.log.journal.file.size)
+        return max(0, self.data_bytes - quota) / size
 
     def _check_reserve(self, factor: float) -> str:
         """If the disk is nearly full, reclaim space and return a message.  Otherwise return ""."""
@@ -101,22 +115,27 @@ class DiskSpace:
     def _check_quota(self, factor: float) -> str:
         """If the quota is exceeded, reclaim space and return a message.  Otherwise return ""."""
         quota = self.context.settings.quota
-        database = self.context.directory.state.database
-        sizes = (database.size(DATA + each, DATA + after(each)) for each in (CLIENT, SYSTEM))
-        if not quota or sum(sizes) * factor <= quota:
+        if not quota or self.data_bytes * factor <= quota:
             return ""
         self._release(quota // 50)
         return f"the keys exceed --quota-mb ({quota >> 20}): new data is rejected"
 
-    def reported(self, node_id: int, is_low: bool) -> None:
-        (self.low.add if is_low else self.low.discard)(node_id)
+    def reported(self, node_id: int, is_low: bool, headroom_used: float = headroom.ALL) -> None:
+        """Record a node's state.  Below its reserve, a node has no headroom left."""
+        if is_low:
+            self.low[node_id] = headroom_used
+        else:
+            self.low.pop(node_id, None)
 
     def refusal(self, command: Command, leader: int) -> DiskFull | None:
         """Return an error if this node or ``leader`` lacks the space for ``command``, or None."""
         own = self.context.id
-        if self.low.isdisjoint((own, leader)) or not grows(command, self.context.directory.state):
+        low = [each for each in (own, leader) if each in self.low]
+        if not low or not grows(command, self.context.directory.state):
             return None
-        whose = "this node" if own in self.low else f"the leader, node {leader}"
+        if max(self.low[each] for each in low) < headroom.admitted_until(command):
+            return None
+        whose = "this node" if own in low else f"the leader, node {leader}"
         return DiskFull(
             f"the disk of {whose} is nearly full, or its --quota-mb is used up, so nothing was "
             "written; add space, or delete keys: reads and deletes still work"

@@ -75,6 +75,12 @@ class Health(Struct, frozen=True):
     data_exposed: bool = False
     """Whether other users of the machine can read the node's data directory."""
     backup: BackupStatus | None = None
+    quota: int = 0
+    """The node's ``--quota-mb`` in bytes, or 0 if it has none."""
+    data_bytes: int = -1
+    """The size of the keys and values, as it is compared with the quota."""
+    headroom_used: float = 1.0
+    """With the fault "space", the fraction of the headroom above the quota that is in use."""
 
 
 _ENCODER = msgspec.msgpack.Encoder()
@@ -168,7 +174,7 @@ class HealthReports:
             round_trip = max(0.0, now - (report.echo + report.held) / _MICROSECONDS)
         self._received[report.from_] = _Received(health, report.stamp, now, round_trip)
         self._applied.record(report.from_, health.applied_index)
-        self.space.reported(report.from_, "space" in health.fault_codes)
+        self.space.reported(report.from_, "space" in health.fault_codes, health.headroom_used)
         applied = self.context.directory.state.applied_index
         if not report.is_member and health.applied_index > applied:
             self.serving.on_removed(report.from_)
@@ -203,6 +209,9 @@ class HealthReports:
             command=node.settings.command,
             certificates=measures.certificates,
             backup=measures.backup,
+            quota=node.settings.quota,
+            data_bytes=self.space.data_bytes,
+            headroom_used=self.space.low.get(node.id, 0.0),
             **node.facts(),  # type: ignore[arg-type]
         )
 

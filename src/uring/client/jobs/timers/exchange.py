@@ -114,10 +114,17 @@ class Exchange:
     async def _send_or_free_space(self) -> None:
         try:
             await self._send(self._next_batch(may_store=True))
-        except DiskFull as error:
-            self._session.no_space.report(f"cannot start or record runs: {error}")
+        except DiskFull:
             for step in self.pending:
                 step.on_full_cluster()
+            await self._send_in_full_cluster()
+
+    async def _send_in_full_cluster(self) -> None:
+        try:
+            # Above its quota, a cluster can accept results although it refuses their history.
+            await self._send(self._next_batch(may_store=True))
+        except DiskFull as error:
+            self._session.no_space.report(f"cannot start or record runs: {error}")
             # Send the steps that only delete keys, which a full cluster still accepts.
             await self._send(self._next_batch(may_store=False))
             raise

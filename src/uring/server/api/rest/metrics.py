@@ -92,6 +92,8 @@ _GAUGES = {
     "backup_last_duration_seconds": "Duration of this process's last backup",
     "backup_interval_seconds": "The backup interval; 0 if --backup-dir is not set",
     "backup_foreign_clusters": "Number of other clusters with backups in --backup-dir",
+    "data_bytes": "Size of the keys and values, as it is compared with the quota",
+    "quota_bytes": "The node's --quota-mb; 0 if it has none",
     "disk_free_bytes": "Free space on the data disk; -1 if unknown",
     "uptime_seconds": "Seconds since the node started",
     "connections": "HTTP client connections",
