@@ -20,6 +20,7 @@ from uring.integrations.django.databases import bypass_pool, relayed_sets
 from uring.integrations.django.job_connections import release
 from uring.integrations.django.lazy_client import context
 from uring.integrations.sql.backend import VENDORS, Backend, Connection
+from uring.integrations.sql.deadlines import deadline
 from uring.integrations.sql.forks import delaying_forks
 from uring.integrations.sql.pool_checks import BoundedCheck, checking_out
 
@@ -115,14 +116,25 @@ class DjangoConnection(Connection):
         transaction.on_commit(call, self._using, robust=True)
 
     def driver(self) -> Any:
-        if not self.is_open:
-            pool: Any = getattr(self._connection, "pool", None)
-            check = getattr(pool, "_check", None)
-            if check is not None and not isinstance(check, BoundedCheck):
-                pool._check = BoundedCheck(check, on_failure=partial(_drain, pool))
-        with checking_out(self):
+        if self.is_open or self.vendor == "sqlite":
             self._connection.ensure_connection()
+        else:
+            self._connect()
         return self._connection.connection
+
+    def _connect(self) -> None:
+        """Connect with deadlines for the pool's check, and for Django's first statements."""
+        pool: Any = getattr(self._connection, "pool", None)
+        check = getattr(pool, "_check", None)
+        if check is not None and not isinstance(check, BoundedCheck):
+            pool._check = BoundedCheck(check, on_failure=partial(_drain, pool))
+        driver = _ComingDriver(self._connection)
+        seconds = self.statement_seconds
+        with (
+            checking_out(self),
+            deadline(context.runtime, driver, seconds, lambda: not self.is_open),
+        ):
+            self._connection.ensure_connection()
 
     def discard(self) -> None:
         # Close the driver's connection first, or Django would return it to the pool for reuse.
@@ -132,6 +144,16 @@ class DjangoConnection(Connection):
 
     def has_required_hooks(self) -> bool:
         return self._commits and not all(robust for _, _, robust in self._connection.run_on_commit)
+
+
+@frozen
+class _ComingDriver:
+    """Stands for the driver's connection that Django is about to open."""
+
+    _connection: Any
+
+    def fileno(self) -> int:
+        return int(self._connection.connection.fileno())
 
 
 def _drain(pool: Any) -> None:
