@@ -1,11 +1,12 @@
 """Compare uring with etcd, ZooKeeper, job queues and another checkout, on this machine.
 
-    bench/run                                          all measurements but "snapshot"
+    bench/run                                          all but "snapshot" and "monitoring"
     bench/run put-1 put-64 put-1024 --baseline DIR     puts, also with the uring of another checkout
     bench/run clients                                  all measurements of the Python clients
     bench/run timers                                   all measurements of timers
     bench/run jobs --baseline DIR --no-procrastinate   the short ones among them
     bench/run tenants                                  those of concurrency keys and rate limits
+    bench/run monitoring --rounds 1                    metrics, dashboard and doctor with 5,000 sets
 
 The clusters run at the same time.  In each round, every workload is measured with one cluster after
 the other.  The tables are written to the standard output.
@@ -33,6 +34,7 @@ from bench.etcd import Etcd, program
 from bench.fleet import FLEET_WORKLOADS
 from bench.go_workloads import GO_WORKLOADS, has_go
 from bench.report import Results, number, report
+from bench.timers.monitoring import MONITORING_WORKLOADS
 from bench.timers.queues import QUEUE_PEERS, QUEUE_WORKLOADS, Queue, store_and_run
 from bench.timers.scenarios import SCENARIOS
 from bench.timers.stores import Store, UringStore, postgres_cpu_seconds
@@ -46,7 +48,7 @@ from tests.support.postgres import find_programs, running_postgres
 
 System = Uring | Etcd | ZooKeeper
 NODE_WORKLOADS = WORKLOADS | GO_WORKLOADS | FLEET_WORKLOADS
-ALL_SCENARIOS = SCENARIOS | TENANT_WORKLOADS
+ALL_SCENARIOS = SCENARIOS | TENANT_WORKLOADS | MONITORING_WORKLOADS
 NAMES = (*NODE_WORKLOADS, *CLIENT_WORKLOADS, *TIMER_WORKLOADS, *QUEUE_WORKLOADS, *ALL_SCENARIOS)
 GROUPS = ("clients", "timers", "jobs", "tenants")
 
@@ -90,7 +92,7 @@ def parse_options() -> argparse.Namespace:
     with_go = {*GO_WORKLOADS, *FLEET_WORKLOADS}
     if options.no_etcd:
         with_go = {name for name in with_go if not name.startswith("fleet-own")}
-    left_out = {"snapshot", *(() if has_go() else with_go)}
+    left_out = {"snapshot", "monitoring", *(() if has_go() else with_go)}
     if options.baseline:  # which may have no timers
         left_out.update(TIMER_WORKLOADS, QUEUE_WORKLOADS, ALL_SCENARIOS)
     names = options.workload or [name for name in NAMES if name not in left_out]
@@ -100,6 +102,8 @@ def parse_options() -> argparse.Namespace:
         parser().error(f"unknown: {', '.join(unknown)}. There are {', '.join(NAMES)}.")
     if "snapshot" in names and options.rounds > 1:
         parser().error("snapshot leaves a fourth node in the cluster, so it needs --rounds 1")
+    if "monitoring" in names and (len(names) > 1 or options.rounds > 1):
+        parser().error("monitoring leaves its sets in the cluster, so run it alone with --rounds 1")
     options.of_nodes = [name for name in names if name in NODE_WORKLOADS]
     options.of_clients = [name for name in CLIENT_WORKLOADS if {name, "clients"} & set(names)]
     options.of_timers = [name for name in TIMER_WORKLOADS if {name, "timers"} & set(names)]
@@ -108,6 +112,7 @@ def parse_options() -> argparse.Namespace:
     options.of_scenarios += [
         name for name in TENANT_WORKLOADS if {name, "timers", "tenants"} & set(names)
     ]
+    options.of_scenarios += [name for name in MONITORING_WORKLOADS if name in names]
     options.queue_peers = ("pgqueuer",) if options.no_procrastinate else QUEUE_PEERS
     options.uses_go = bool(with_go & set(names))
     options.no_etcd |= not (options.of_nodes or options.of_clients)

@@ -64,7 +64,7 @@ class UringStore:
     def __init__(self, cluster: Uring) -> None:
         self.name, self.environment = cluster.name, cluster.environment
         self.cpu_seconds = cluster.cpu_seconds
-        self._cluster = cluster
+        self.cluster = cluster
         self.address, self._port = ",".join(cluster.endpoints), cluster.ports[0]
         self._client = Client(*cluster.endpoints, timeout=60)
 
@@ -92,7 +92,7 @@ class UringStore:
 
     def writes(self) -> float:
         """Return the number of commands that were applied, whether or not they changed a key."""
-        return self._cluster.metric(self._cluster.leader(), "uring_commands_applied_total")
+        return self.cluster.metric(self.cluster.leader(), "uring_commands_applied_total")
 
     def count(self, timers: str) -> int:
         """Return the number of waiting timers, as the dashboard and the metrics get it."""

@@ -84,7 +84,7 @@ _FINDINGS = {
         "[Make room](../operations/emergencies.md#when-the-disk-fills-up).",
     ),
     Kind.UNSERVED: (
-        "Some partitions or vnodes have no running worker.",
+        "Some partitions, vnodes, items or waiting timers have no running worker.",
         "Start the listed workers.",
     ),
     Kind.SET_ASIDE: (
@@ -204,6 +204,10 @@ _FINDINGS = {
     Kind.UNAUTHORIZED: (
         "The doctor has no valid token.",
         "Pass a `read` token with `--token-file`.",
+    ),
+    Kind.NOT_CHECKED: (
+        "A check was refused, timed out or left something out, so problems may be hidden.",
+        "Use a `read` token without prefixes, or fix the error that the finding shows.",
     ),
     Kind.UNREACHABLE: (
         "An endpoint does not respond, or a process started with `--engine` cannot use etcd.",

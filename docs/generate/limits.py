@@ -11,6 +11,7 @@ from uring.client.argument_checks import DATA_BYTES_MAX
 from uring.client.assignments.runner import TASKS_MAX, THREADS_MAX
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX, PER_KEY_MAX
 from uring.core.auth import tokens
+from uring.core.engine.timer_activity import CHARTED_SETS_MAX
 from uring.core.etcd_protocol.http2_frames import HEADER_BYTES_MAX
 from uring.core.keyspace import limits as keyspace
 from uring.core.recipes import assignments, keyed_timers, partitions, timer_history, timers
@@ -22,7 +23,6 @@ from uring.raft_node.monitoring.timeline import EVENTS_MAX
 from uring.request_handlers import lock_holders, timer_search
 from uring.request_handlers import timer_counts as timer_views
 from uring.request_handlers.arguments import PAGE_BYTES, PAGE_MAX
-from uring.request_handlers.named_sets import SETS_MAX
 from uring.request_handlers.websocket.subscriptions import PROGRESS_SECONDS_MAX
 from uring.server.api.etcd.ranges import RESPONSE_BYTES_MAX
 from uring.server.limit_options import GROUPS, AllLimits
@@ -109,7 +109,7 @@ _FIXED = {
         "leases per page of `GET /lease` or `GET /locks`": number(keyspace.LEASES_SHOWN),
         "keys examined per listed lease": number(keyspace.LEASE_KEYS_SHOWN),
         "bytes shown of each listed lock's value": size(lock_holders.LOCK_VALUE_BYTES),
-        "sets in `GET /timers` and `GET /assignments`": number(SETS_MAX),
+        "timer sets with a chart, and with metrics for attempts": number(CHARTED_SETS_MAX),
         "failed timers examined per set": number(timer_views.EXAMINED_MAX),
         "timers listed or retried per request": number(timer_search.PAGE_TIMERS_MAX),
         "keys examined per timer search": number(timer_search.SCANNED_MAX),

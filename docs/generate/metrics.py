@@ -12,7 +12,7 @@ from uring.server.api.rest.metrics import JobCollector, NodeCollector
 _SUFFIXES = {"counter": "_total", "info": "_info"}
 _SECTIONS = {
     "Partitions and the ring": ("uring_partition", "uring_assignments_", "uring_ring_"),
-    "Schedules and timers": ("uring_schedule_", "uring_timers_"),
+    "Schedules and timers": ("uring_schedule_", "uring_timers_", "uring_jobs_"),
 }
 
 

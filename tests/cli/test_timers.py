@@ -35,6 +35,20 @@ class TimerTests(CommandTestCase):
         for command in ("cancel", "show"):
             self.assertIn("has no timer", self.timers(command, "mail", "order/17", code=1))
 
+    def test_list_includes_unreadable_timers(self):
+        self.client.timers("mail").set("ada", after=600)
+        self.client.put("timers/mail/timer/bob", "not a record")
+        self.assertRegex(self.timers("list", "mail"), r"\nbob .* unreadable\n")
+        lines = self.uring("--json", "timers", "list", "mail").splitlines()
+        ada, bob = (json.loads(each) for each in lines if each.startswith("{"))
+        self.assertEqual(
+            (bob["name"], bob["status"], bob.keys()), ("bob", "unreadable", ada.keys())
+        )
+
+    def test_doctor_reports_a_set_without_workers_before_its_timers_are_late(self):
+        self.client.timers("mail").set("ada", after=600)
+        self.assertIn("1 timer will not start", self.uring("--text", "doctor", code=8))
+
     def test_overdue_timer_is_late_unless_it_is_running(self):
         timers = self.client.timers("mail")
         timers.set("ada", at=datetime.now(UTC) - timedelta(hours=1))

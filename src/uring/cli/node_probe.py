@@ -14,7 +14,9 @@ from uring import errors
 from uring.cli.settings import Settings
 from uring.client.base import BaseClient
 from uring.client.errors import ProtocolError, TlsFailed
+from uring.client.job_summary import omissions, read_summary
 from uring.core.diagnosis.cluster_view import Outcome, ProbeResult, plain
+from uring.core.diagnosis.jobs import process_gaps
 from uring.core.recipes import problems
 from uring.errors import UringError
 from uring.utils.runtime import threaded
@@ -31,6 +33,7 @@ The limit protects against a node that reports a huge number of addresses.
 """
 
 _OF_CLUSTER = re.compile(r"\]member ok: node (\d+) of cluster ([0-9a-f]{32})")
+_ALL_JOBS = "schedules, timers and assignments"
 _FULL = "its limit of connections"
 
 
@@ -81,6 +84,44 @@ def probe_again(settings: Settings, results: Sequence[ProbeResult]) -> list[Prob
     return threaded.run(gather(*map(again, results)))
 
 
+def probe_jobs(settings: Settings, results: Sequence[ProbeResult]) -> list[ProbeResult]:
+    """Add the summary of all jobs to the result of one node of each cluster."""
+    chosen: dict[str, ProbeResult] = {}
+    # Prefer a follower, because the leader is busier.
+    for each in sorted(results, key=lambda it: it.status.get("role") == "Leader"):
+        if each.answered and each.read_error == "":
+            chosen.setdefault(each.cluster, each)
+    probes = (_with_jobs(settings, each) for each in chosen.values())
+    completed = {each.address: each for each in threaded.run(gather(*probes))}
+    return [
+        completed.get(each.address, each) if each.cluster in chosen else _without_jobs(each)
+        for each in results
+    ]
+
+
+async def _with_jobs(settings: Settings, result: ProbeResult) -> ProbeResult:
+    client = probe_client(settings, result.address)
+    try:
+        summary, error = await _attempt(read_summary(client._do))
+    finally:
+        await client.close()
+    if summary is None:
+        return evolve(result, unchecked=(*result.unchecked, (_ALL_JOBS, error)))
+    return evolve(
+        result,
+        schedules=tuple(summary["schedules"]),
+        timers=tuple(summary["timers"]),
+        assignments=tuple(summary["assignments"]),
+        unchecked=(*result.unchecked, *omissions(summary)),
+    )
+
+
+def _without_jobs(result: ProbeResult) -> ProbeResult:
+    if not result.read_error:
+        return result
+    return evolve(result, unchecked=(*result.unchecked, (_ALL_JOBS, result.read_error)))
+
+
 async def _probe(settings: Settings, address: str, named: bool, brief: bool = False) -> ProbeResult:
     client = probe_client(settings, address)
     result = ProbeResult(address, named)
@@ -100,30 +141,29 @@ async def _probe(settings: Settings, address: str, named: bool, brief: bool = Fa
         answers = await gather(
             _attempt(_ring_nodes(client)),
             _attempt(client.all_partitions()),
-            _attempt(client.all_schedules()),
-            _attempt(client.all_timers()),
-            _attempt(_process_problems(client)),
-            _attempt(client.all_assignments()),
+            _attempt(client.page(problems.PREFIX, None, problems.PROCESSES_MAX)),
             _attempt(client.probe_disk()),
         )
         if refusal := next((error for _, error in answers if _FULL in error), None):
             # Report the node as overloaded, because it is at its connection limit.  The earlier
             # requests succeeded only because they got its last free connection.
             raise errors.Overloaded(refusal)
-        (handoffs, read_error), (partitions, _), (schedules, _), (timers, _) = answers[:4]
-        processes, _ = answers[4]
-        assignments, _ = answers[5]
-        writes_ms, write_error = answers[-1]
+        handoffs, read_error = answers[0]
+        partitions, partitions_error = answers[1]
+        reports, reports_error = answers[2]
+        writes_ms, write_error = answers[3]
+        processes = map(problems.ProcessProblems.of, reports.items if reports else ())
+        unchecked = process_gaps(reports_error, bool(reports and reports.cursor))
+        if partitions_error:
+            unchecked += (("partitions", partitions_error),)
         return evolve(
             result,
             read_error=read_error,
             writes_ms=tuple(writes_ms or ()),
             write_error=write_error,
             partitions=tuple(partitions or ()),
-            schedules=tuple(schedules or ()),
-            timers=tuple(timers or ()),
-            assignments=tuple(assignments or ()),
-            processes=tuple(processes or ()),
+            processes=tuple(filter(None, processes)),
+            unchecked=unchecked,
             ring_nodes=tuple(handoffs or ()),
         )
     except UringError as error:
@@ -139,11 +179,6 @@ async def _ring_nodes(client: BaseClient) -> list[dict[str, Any]]:
     if await client.ring_size() is None:
         return []
     return list((await client.ring_handoffs())["nodes"])
-
-
-async def _process_problems(client: BaseClient) -> list[problems.ProcessProblems]:
-    page = await client.page(problems.PREFIX, None, problems.PROCESSES_MAX)
-    return list(filter(None, map(problems.ProcessProblems.of, page.items)))
 
 
 async def _attempt(work: Awaitable[T]) -> tuple[T | None, str]:

@@ -1,9 +1,11 @@
-"""Checks that a timer set exists, and reads its workers' activity, for ``uring timers``."""
+"""Reads timer sets, their timers and their workers' activity, for ``uring timers``."""
 
 from __future__ import annotations
 
 import time
 from contextlib import suppress
+from itertools import islice
+from typing import Any
 
 from attrs import frozen
 
@@ -11,12 +13,15 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.progress import warn
 from uring.client import Timer
+from uring.client.job_summary import omissions, read_summary, recent_names
+from uring.client.jobs.timers.records import as_timer
 from uring.client.sync import Client
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP, RUNNING, NextAttempt
-from uring.core.recipes.timers import ClaimInfo, Keys, WorkerInfo
+from uring.core.recipes.timers import ClaimInfo, Keys, Record, WorkerInfo
 from uring.errors import Forbidden, UringError
 from uring.utils.inputs.misspellings import suggestion
+from uring.utils.runtime import threaded
 
 
 def _exists(client: Client, set_name: str) -> bool:
@@ -27,9 +32,34 @@ def _exists(client: Client, set_name: str) -> bool:
         return True
 
 
+def read_sets(client: Client) -> list[dict[str, Any]]:
+    """Return the timer sets that could be counted, and warn about the others."""
+    summary = threaded.run(read_summary(client._core._do, "timers"))
+    for subject, reason in omissions(summary):
+        warn(f"the list leaves out {subject}: {reason}")
+    return list(summary["timers"])
+
+
+def list_timers(
+    client: Client, set_name: str, prefix: str, limit: int | None
+) -> tuple[list[Timer], list[str]]:
+    """Return up to ``limit`` timers: the readable ones, and the names of the others."""
+    client.timers(set_name)  # validates the name
+    start = Keys(set_name).timer
+    timers = []
+    unreadable = []
+    for item in islice(client.keys(start + prefix), limit):
+        name = item.key.removeprefix(start)
+        if (record := Record.of(item)) is None:
+            unreadable.append(name)
+        else:
+            timers.append(as_timer(name, record))
+    return timers, unreadable
+
+
 def _similar(client: Client, set_name: str) -> str:
     with suppress(UringError):  # the token or the node may not allow listing the sets
-        return suggestion(set_name, [each["name"] for each in client.all_timers()])
+        return suggestion(set_name, threaded.run(recent_names(client._core._do, "timers")))
     return ""
 
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from uring.client import job_summary
 from uring.client.argument_checks import check_text
 from uring.client.errors import field, parsing
 from uring.client.transport.failover import Limits, Transport
@@ -306,22 +307,19 @@ class ClusterCalls:
     async def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all timer sets, each with its number of waiting, late and failed timers.
 
+        The sets are counted after this call begins.  With thousands of sets, that can take longer
+        than the client's timeout.  A token with prefixes gets the sets that it may read whole.
+
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """
-        try:
-            return await self._do("GetAllTimers", stale=stale)
-        except NotFound:
-            raise NotFound("this node has an older release, which cannot count timers") from None
+        return await job_summary.read_sets(self._do, "timers", stale)
 
     async def all_assignments(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all assignment sets, each with its number of items, errors and workers.
 
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """
-        try:
-            return await self._do("GetAllAssignments", stale=stale)
-        except NotFound:
-            raise NotFound("this node has an older release, which cannot count items") from None
+        return await job_summary.read_sets(self._do, "assignments", stale)
 
     async def all_partitions(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all partition sets, each with its workers and any partitions that nobody serves.

@@ -10,27 +10,18 @@ from uring.core.engine.requests import read
 from uring.core.keyspace.commands import Range
 from uring.core.keyspace.records import CLIENT
 from uring.core.recipes import partitions
-from uring.core.recipes.assignments import PREFIX, Failure, Keys, Record, placement
+from uring.core.recipes.assignments import Failure, Keys, Record, placement
 from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
-from uring.request_handlers.named_sets import prefix_range, set_names
+from uring.request_handlers.named_sets import prefix_range
 from uring.request_handlers.partitions import GetPartitions
-
-
-class GetAllAssignments(ReadingTask, frozen=True):
-    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        views = []
-        for name in await set_names(engine, PREFIX, is_stale):
-            with suppress(NotFound):  # Applications may store unrelated keys under the same prefix.
-                views.append(await _view(engine, name, is_stale))
-        return 200, views, None
 
 
 class GetAssignments(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        return 200, await _view(engine, self.name, is_stale), None
+        return 200, await count_items(engine, self.name, is_stale), None
 
 
 class GetAssignment(ReadingTask, frozen=True):
@@ -57,10 +48,14 @@ class GetAssignment(ReadingTask, frozen=True):
         return 200, view | placement(workers, self.item), None
 
 
-async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+def counted_prefixes(name: str) -> tuple[str, str, str]:
+    """Return the prefixes of a set's items, errors and workers."""
     keys = Keys(name)
-    prefixes = keys.items, keys.errors, partitions.Keys(keys.partitions).workers
-    counts = (prefix_range(each, count_only=True) for each in prefixes)
+    return keys.items, keys.errors, partitions.Keys(keys.partitions).workers
+
+
+async def count_items(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+    counts = (prefix_range(each, count_only=True) for each in counted_prefixes(name))
     items, errors, workers = await read(engine, *counts, stale=is_stale)
     if not items.count:
         raise NotFound(f"the set {name!r} has no items")

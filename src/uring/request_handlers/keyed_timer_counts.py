@@ -31,11 +31,14 @@ from uring.utils.batching import batched
 FEW_KEYS = 100
 """Results with more keys than this are decoded in a thread, so as not to block the reactor."""
 PAGE_ENTRIES = 500
+SAMPLE_PAGE_ENTRIES = 100
+"""The page size for reading the oldest timers.  They provide only examples and the keys to count,
+and a backlog may be polled for hours, so these pages are small."""
 PAGES_MAX = 10
 SLOTS_MAX = 10_000
 RUNNING_KEYS_MAX = 1000
 """Backlogs are counted for at most this many of the concurrency keys that have running timers."""
-CANDIDATES_MAX = 50
+CANDIDATES_MAX = 10
 """Backlogs are also counted for this many of the most common keys among the oldest due timers."""
 COUNTS_PER_READ = 20
 """The number of ranges that one request counts.
@@ -104,13 +107,16 @@ class KeyedCounter:
         if not first.items:
             return KeyedCounts()
         last_period = max([now, *(each.time for each in self._parse(first))])
-        oldest = await self._scan(index.by_time, index.period_of(last_period + PERIOD_MS))
+        end = index.period_of(last_period + PERIOD_MS)
+        oldest = await self._scan(index.by_time, end, SAMPLE_PAGE_ENTRIES)
         if not oldest.positions:
             return KeyedCounts()
         backlogs = await self._count_by_key(oldest, self._candidates(oldest, now), now + 1)
         saturated = [key for key in backlogs if key in limits.saturated]
         late = 0
-        if limits.limits_all_keys:
+        if oldest.positions[0].time - oldest.positions[0].time % PERIOD_MS > now:
+            limited = 0  # Nothing is due, as in most sets.
+        elif limits.limits_all_keys:
             limited = await self._count_before(now + 1)
         else:
             limited = sum(backlogs[key] for key in saturated)
@@ -173,7 +179,7 @@ class KeyedCounter:
     async def _count_before(self, time: int) -> int:
         index = self._index
         period = index.period_of(time)
-        divided = await self._scan(period, index.period_of(time + PERIOD_MS))
+        divided = await self._scan(period, index.period_of(time + PERIOD_MS), PAGE_ENTRIES)
         ranges = [(index.by_time, period)]
         for each in divided.skipped:
             if each.time < time:
@@ -181,7 +187,7 @@ class KeyedCounter:
                 ranges.append((index.entry_keys(each)[1] + "\0", end))
         return sum(each.time < time for each in divided.positions) + sum(await self._count(ranges))
 
-    async def _scan(self, start: str, end: str) -> _Scan:
+    async def _scan(self, start: str, end: str, entries: int) -> _Scan:
         """Read up to PAGES_MAX pages of the by-time index.
 
         After each page, skip ahead to the next concurrency key or time period, so that one key with
@@ -189,7 +195,7 @@ class KeyedCounter:
         """
         scan = _Scan()
         for _ in range(PAGES_MAX):
-            (page,) = await self._read(key_range(start, end, limit=PAGE_ENTRIES, keys_only=True))
+            (page,) = await self._read(key_range(start, end, limit=entries, keys_only=True))
             is_large = len(page.items) > FEW_KEYS
             positions = await compute(self._engine, partial(self._parse, page), is_large)
             scan.positions += positions

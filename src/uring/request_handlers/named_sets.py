@@ -13,7 +13,7 @@ from uring.core.keyspace.commands import Range
 from uring.core.keyspace.keys import after
 from uring.core.keyspace.records import CLIENT
 
-SETS_MAX = 1000
+NAMES_PER_READ = 1000
 
 
 def prefix_range(prefix: str, **options: Any) -> Range:
@@ -27,10 +27,16 @@ def key_range(start: str, end: str, **options: Any) -> Range:
 
 async def set_names(engine: Engine, prefix: str, is_stale: bool) -> list[str]:
     """Return the names of the sets whose keys have the form ``<prefix><name>/...``."""
-    everything = prefix_range(prefix, limit=SETS_MAX, keys_only=True, delimiter=b"/")
-    (found,) = await read(engine, replace(everything, prefix=len(everything.key)), stale=is_stale)
+    query = prefix_range(prefix, limit=NAMES_PER_READ, keys_only=True, delimiter=b"/")
+    query = replace(query, prefix=len(query.key))
     names = []
-    for folder in found.folders:
-        with suppress(UnicodeError):  # Applications may store unrelated keys under the same prefix.
-            names.append(folder[len(everything.key) : -1].decode())
-    return names
+    while True:
+        (found,) = await read(engine, query, stale=is_stale)
+        for folder in found.folders:
+            # Applications may store unrelated keys under the same prefix.
+            with suppress(UnicodeError):
+                names.append(folder[query.prefix : -1].decode())
+        if not found.more:
+            return names
+        ends = [*map(after, found.folders[-1:]), *(it.name + b"\0" for it in found.items[-1:])]
+        query = replace(query, key=max(ends))

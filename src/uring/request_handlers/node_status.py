@@ -5,7 +5,7 @@ from __future__ import annotations
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems
-from uring.errors import UringError
+from uring.errors import Unavailable, UringError
 from uring.request_handlers.arguments import Outcome, Revision, Task
 from uring.request_handlers.named_sets import prefix_range
 
@@ -36,25 +36,29 @@ class GetFindings(Task, frozen=True):
         # Import the diagnosis modules only when they are needed, to save memory.
         from uring.core.diagnosis.cluster_view import SECURE
         from uring.core.diagnosis.diagnose import diagnose_from_node
+        from uring.core.diagnosis.jobs import process_gaps
 
         scheme = SECURE if self.is_secure else ""
-        processes = await _process_problems(engine)
-        found = diagnose_from_node(engine.status(), engine.cluster(), scheme, processes)
+        try:
+            processes, has_more = await _process_problems(engine)
+            gaps = process_gaps(has_more=has_more)
+        except UringError as error:
+            processes = ()
+            gaps = process_gaps(str(error))
+        found = diagnose_from_node(engine.status(), engine.cluster(), scheme, processes, gaps)
         return 200, {"healthy": not found, "findings": [each.json() for each in found]}, None
 
 
-async def _process_problems(engine: Engine) -> tuple[ProcessProblems, ...]:
-    """Return the problems that client processes report, if the caller may read them.
+async def _process_problems(engine: Engine) -> tuple[tuple[ProcessProblems, ...], bool]:
+    """Return the problems that client processes report, and whether there are more.
 
-    The findings matter most during an outage, so this never waits for a leader.
+    The findings matter most during an outage, so this raises Unavailable instead of waiting for a
+    leader.
     """
     if not engine.is_current():
-        return ()
-    try:
-        (found,) = await read(engine, prefix_range(PREFIX, limit=PROCESSES_MAX), stale=True)
-    except UringError:
-        return ()
-    return tuple(filter(None, map(ProcessProblems.of, found.items)))
+        raise Unavailable("this node's data may be out of date")
+    (found,) = await read(engine, prefix_range(PREFIX, limit=PROCESSES_MAX), stale=True)
+    return tuple(filter(None, map(ProcessProblems.of, found.items))), found.more
 
 
 class ProbeDisk(Task, frozen=True):

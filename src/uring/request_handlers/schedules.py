@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import time
-from typing import Literal
+from typing import Any, Literal
 
 from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import compute, read, update
 from uring.core.keyspace.commands import Compare, Put, Range, RangeResult, Txn
 from uring.core.keyspace.keys import after
-from uring.core.keyspace.records import CLIENT
+from uring.core.keyspace.records import CLIENT, KeyValue
 from uring.core.recipes.schedules.history import history_keys
 from uring.core.recipes.schedules.keys import LIVE, STATE
 from uring.core.recipes.schedules.state import State, encode
@@ -21,12 +21,23 @@ from uring.request_handlers.arguments import ChangingTask, Outcome, ReadingTask
 _PREFIX = CLIENT + LIVE.encode()
 
 
+async def read_schedules(engine: Engine, is_stale: bool) -> list[dict[str, Any]]:
+    start = _PREFIX
+    items: list[KeyValue] = []
+    while True:
+        (page,) = await read(engine, Range(start, after(_PREFIX)), stale=is_stale)
+        items += page.items
+        if not page.more:
+            break
+        start = items[-1].name + b"\0"
+    pairs = ((item.key, item.value) for item in items)
+    now = time.time()
+    return await compute(engine, lambda: view_all(pairs, now), bool(items))
+
+
 class GetSchedules(ReadingTask, frozen=True):
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        (keys,) = await read(engine, Range(_PREFIX, after(_PREFIX)), stale=is_stale)
-        pairs = ((item.key, item.value) for item in keys.items)
-        now = time.time()
-        return 200, await compute(engine, lambda: view_all(pairs, now), bool(keys.items)), None
+        return 200, await read_schedules(engine, is_stale), None
 
 
 class GetHistory(ReadingTask, frozen=True):

@@ -5,9 +5,10 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from typing import Any
 
 from attrs import define, field
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from uring.core.engine.interface import Engine
@@ -17,6 +18,7 @@ from uring.core.recipes.timers import PREFIX, SET_NAME_BYTES_MAX, Keys
 from uring.errors import NotFound, UringError
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.named_sets import key_range, prefix_range, set_names
+from uring.request_handlers.pacing import Pace
 from uring.request_handlers.timer_counts import GetTimers
 
 TICK_SECONDS = 1.0
@@ -57,8 +59,10 @@ class ChartSteps:
     """
 
     _engine: Engine
+    _clock: Any
     _now: Callable[[], float] = time.time
     _is_counting: bool = field(default=False, init=False)
+    _counting: Deferred[None] | None = field(default=None, init=False)
     _rest: float = field(default=0.0, init=False)
     """The remaining delay, in seconds, before backlogs may be counted again."""
 
@@ -76,19 +80,25 @@ class ChartSteps:
         activities.step_began = now
         self._rest -= STEP_SECONDS
         if self._rest <= 0 and not self._is_counting and self._engine.is_current():
-            counting = Deferred.fromCoroutine(self._count(now))
-            counting.addErrback(lambda failure: _log.failure("cannot count backlogs", failure))
+            self._counting = Deferred.fromCoroutine(self._count(now))
+            self._counting.addErrback(lambda it: _log.failure("cannot count backlogs", it))
+
+    def stop(self) -> None:
+        if self._counting is not None:
+            self._counting.cancel()
 
     async def _count(self, now: float) -> None:
         self._is_counting = True
         began = time.monotonic()
         try:
             # Ignore errors, because the backlogs are counted again for a later data point.
-            with suppress(UringError):
+            with suppress(UringError, CancelledError):
                 names = await set_names(self._engine, PREFIX, is_stale=True)
                 names = [name for name in names if len(name.encode()) <= SET_NAME_BYTES_MAX]
                 self._forget_others({name.encode() for name in names})
-                for name in names:
+                pace = Pace(self._clock)
+                for name in self._charted(names):
+                    await pace.step()
                     await self._count_set(name, int(now // STEP_SECONDS) * STEP_SECONDS * 1000)
         finally:
             self._is_counting = False
@@ -106,6 +116,21 @@ class ChartSteps:
                 del sets[name]
             else:
                 sets[name].set_backlog(0)
+
+    def _charted(self, names: list[str]) -> list[str]:
+        """Choose the sets that have a chart.
+
+        If there are too many sets, idle ones must leave room for those that start to run timers.
+        """
+        if len(names) <= CHARTED_SETS_MAX:
+            return names
+        sets = self._engine.measures.timers.sets
+        if len(sets) >= CHARTED_SETS_MAX:
+            for idle in [name for name, it in sets.items() if it.is_idle and not it.backlog]:
+                del sets[idle]
+        kept = [name for name in names if name.encode() in sets]
+        others = [name for name in names if name.encode() not in sets]
+        return kept + others[: max(0, CHARTED_SETS_MAX // 2 - len(kept))]
 
     async def _count_set(self, name: str, before: int) -> None:
         """Count the set's timers that were due before ``before`` (in milliseconds).

@@ -29,7 +29,6 @@ from uring.core.recipes.schedules.views import OVERDUE_SECONDS
 from uring.core.recipes.timer_history import History
 from uring.core.recipes.timer_status import is_late
 from uring.core.recipes.timers import (
-    PREFIX,
     ClaimInfo,
     Failure,
     Keys,
@@ -41,7 +40,7 @@ from uring.errors import NotFound
 from uring.request_handlers.arguments import Outcome, ReadingTask
 from uring.request_handlers.hanging_timers import delaying_next_run, without_time_limit
 from uring.request_handlers.keyed_timer_counts import FEW_KEYS, KeyedCounter, read_limits
-from uring.request_handlers.named_sets import prefix_range, set_names
+from uring.request_handlers.named_sets import prefix_range
 from uring.request_handlers.timer_sets import similar_set
 from uring.utils.batching import batched
 
@@ -55,26 +54,17 @@ KEYS_PER_READ = 100
 """The number of keys per read request.  etcd allows at most 128."""
 
 
-class GetAllTimers(ReadingTask, frozen=True):
-    async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
-        views = []
-        for name in await set_names(engine, PREFIX, is_stale):
-            with suppress(NotFound):  # Applications may store unrelated keys under the same prefix.
-                views.append(await _view(engine, name, is_stale))
-        return 200, views, None
-
-
 class GetTimers(ReadingTask, frozen=True):
     name: str
 
     async def run(self, engine: Engine, is_stale: bool = False) -> Outcome:
         try:
-            return 200, await _view(engine, self.name, is_stale), None
+            return 200, await count_timers(engine, self.name, is_stale), None
         except NotFound as error:
             raise NotFound(f"{error}{await similar_set(engine, self.name, is_stale)}") from None
 
 
-async def _view(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
+async def count_timers(engine: Engine, name: str, is_stale: bool) -> dict[str, Any]:
     """Return a set's summary.
 
     Raises NotFound if the set has no timers, workers or history, and is not paused.

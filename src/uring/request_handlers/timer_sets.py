@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import read
+from uring.core.engine.requests import compute, read
 from uring.core.recipes.timers import PREFIX, Keys
 from uring.errors import Forbidden, NotFound
+from uring.request_handlers.keyed_timer_counts import FEW_KEYS
 from uring.request_handlers.named_sets import prefix_range, set_names
 from uring.utils.inputs.misspellings import suggestion
 
@@ -16,7 +19,8 @@ async def similar_set(engine: Engine, name: str, is_stale: bool = False) -> str:
         names = await set_names(engine, PREFIX, is_stale)
     except Forbidden:  # The token may not list all sets, so there is nothing to suggest.
         return ""
-    return suggestion(name, set(names) - {name})
+    work = partial(suggestion, name, set(names) - {name})
+    return await compute(engine, work, len(names) > FEW_KEYS)
 
 
 async def unknown_set(engine: Engine, name: str, is_stale: bool = False) -> str | None:

@@ -102,7 +102,9 @@ class NodeService(ApiService):
         self._add(keeper.start, keeper.stop)
         take_over = TakeOver(node.engine, lambda: node.raft.is_leader)
         self._add_timer(CHECK_SECONDS, take_over.check)
-        self._add_timer(timer_charts.TICK_SECONDS, timer_charts.ChartSteps(node.engine).tick)
+        charts = timer_charts.ChartSteps(node.engine, reactor)
+        self._add(stop=charts.stop)
+        self._add_timer(timer_charts.TICK_SECONDS, charts.tick)
         if settings.etcd is not None:
             url = client_url(settings.etcd, self._address, settings.etcd in self.security.https)
             publication = Publication(node.engine, settings.node_id, url)

@@ -5,9 +5,10 @@ import socket
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.client.transport.test_blocking import Server
-from uring.cli.node_probe import probe_all
+from uring.cli.node_probe import probe_all, probe_jobs
 from uring.cli.settings import Settings
-from uring.core.diagnosis.cluster_view import Outcome
+from uring.core.diagnosis.cluster_view import ClusterView, Outcome, ProbeResult
+from uring.core.diagnosis.diagnose import diagnose
 
 
 class OutcomeTests(SynchronousTestCase):
@@ -30,3 +31,12 @@ class OutcomeTests(SynchronousTestCase):
         server = Server(lambda request: b"-ERR unknown command\r\n\r\n")
         self.addCleanup(server.close)
         self.assertEqual(self.outcome(server.address), Outcome.FOREIGN)
+
+
+class JobTests(SynchronousTestCase):
+    def test_jobs_that_time_out_are_reported_as_not_checked(self):
+        with socket.create_server(("127.0.0.1", 0)) as port:
+            address = f"127.0.0.1:{port.getsockname()[1]}"
+            answered = ProbeResult(address, True, read_error="")
+            results = probe_jobs(Settings((address,), 0.1), [answered])
+        self.assertIn("not checked", [each.kind for each in diagnose(ClusterView(results))])

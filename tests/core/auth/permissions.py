@@ -127,6 +127,8 @@ ROUTES: list[tuple[str, str, Any, str, bool]] = [
     ("GET", "/assignments", None, READ, False),
     ("GET", "/assignments/bots", None, READ, False),
     ("GET", "/assignments/bots/owner?item=acme", None, READ, False),
+    ("GET", "/jobs", None, READ, True),
+    ("GET", "/jobs?kind=timers", None, READ, False),
     ("GET", "/schedules", None, READ, False),
     ("GET", "/schedules/nightly/history", None, READ, False),
     ("POST", "/schedules/nightly/pause", None, WRITE, False),

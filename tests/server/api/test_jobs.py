@@ -216,7 +216,8 @@ class TimerTests(JobsTestCase):
         await self.store(dict.fromkeys((*others, "timers/j/worker/k"), "text"))
         await self.store(timer_keys("mail", "a", 60))
         self.assertEqual([each["name"] for each in await self.read("/timers")], ["mail"])
-        self.assertEqual(list(check_timers(await self.read("/timers"))), [])
+        findings = check_timers(await self.read("/timers"))
+        self.assertEqual([each.kind for each in findings], ["unserved work"])
         self.assertEqual((await self.request("GET", "/timers/b")).code, 404)
 
     async def test_more_than_are_read(self):

@@ -111,6 +111,7 @@ class CountTests(KeyedTestCase):
 
     async def test_timers_beyond_the_examined_entries_are_counted(self):
         self.patch(keyed_timer_counts, "PAGE_ENTRIES", 2)
+        self.patch(keyed_timer_counts, "SAMPLE_PAGE_ENTRIES", 2)
         self.patch(keyed_timer_counts, "PAGES_MAX", 3)
         await self.worker(is_full=True, per_key=1)
         await self.take_slots("busy", 0)
@@ -122,6 +123,7 @@ class CountTests(KeyedTestCase):
 
     async def test_backlog_is_exact_although_the_scan_skips_most_of_it(self):
         self.patch(keyed_timer_counts, "PAGE_ENTRIES", 2)
+        self.patch(keyed_timer_counts, "SAMPLE_PAGE_ENTRIES", 2)
         await self.fill("a", *[-60] * 7, 60)
         await self.fill("b", -30, 60)
         backlogs = (await self.read("/timers/mail"))["backlogs"]

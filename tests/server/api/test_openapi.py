@@ -281,7 +281,7 @@ class ResponseTests(SiteTestCase):
             if operation[1].startswith("/assignments"):
                 item = put(assignments.Keys("bots").item("acme"), '{"data":1}')
                 self.engine.submit([item], lambda results: None)
-            if operation[1].startswith(("/schedules", "/timers")):
+            if operation[1].startswith(("/jobs", "/schedules", "/timers")):
                 keys = schedule_keys("nightly", 60) | timer_keys("mail", "a", 60)
                 self.engine.submit([put(*each) for each in keys.items()], lambda results: None)
             if operation[0] == "delete":

@@ -15,7 +15,7 @@ class ChartTests(JobsTestCase):
         self.now = time.time() // STEP_SECONDS * STEP_SECONDS
         self.patch(time, "time", lambda: self.now)
         self.activities = self.engine.measures.timers
-        self.steps = timer_charts.ChartSteps(self.engine, time.time)
+        self.steps = timer_charts.ChartSteps(self.engine, self.clock, time.time)
 
     async def step(self):
         self.now += STEP_SECONDS
@@ -39,6 +39,17 @@ class ChartTests(JobsTestCase):
             await self.step()
         self.assertEqual(await self.points("backlog"), [3, 4, 4, None])
         await self.assert_metrics('timers_backlog{name="mail"} 4')
+
+    async def test_idle_sets_leave_room_for_the_charts_of_active_sets(self):
+        self.patch(timer_charts, "CHARTED_SETS_MAX", 2)
+        for name in ("a", "b", "c"):
+            await self.store(timer_keys(name, "x", 500))
+        await self.step()
+        self.assertEqual(list(self.activities.sets), [b"a"])
+        self.activities.add(b"c").succeeded = 1
+        await self.step()
+        self.assertEqual(list(self.activities.sets), [b"c"])
+        await self.assert_metrics("jobs_uncharted_sets 2")
 
     async def test_each_step_has_its_own_attempts_and_delays(self):
         await self.store(timer_keys("mail", "a", 500))

@@ -10,7 +10,7 @@ from uring.cli import exit_codes
 from uring.cli.doctor.local_node import LocalNode, endpoints, listener_of, parse_command
 from uring.cli.doctor.report import show_diagnosis
 from uring.cli.exit_codes import Stop
-from uring.cli.node_probe import probe_again, probe_all
+from uring.cli.node_probe import probe_again, probe_all, probe_jobs
 from uring.cli.parameter_types import UserPath
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_settings
@@ -86,6 +86,9 @@ def examine(
         view = ClusterView(
             probe_again(settings, view.results), earlier=earlier, process=view.process
         )
+    view = ClusterView(
+        probe_jobs(settings, view.results), earlier=view.earlier, process=view.process
+    )
     found = diagnose(view)
     if local is not None:
         found = local.examine(view, found)

@@ -11,7 +11,7 @@ from typing import IO, Any
 
 import click
 import msgspec
-from attrs import asdict
+from attrs import asdict, fields_dict
 
 from uring.cli import exit_codes
 from uring.cli.commands.timer_steering import cancel_many, pause, resume, set_argument
@@ -38,7 +38,14 @@ from uring.cli.parameter_types import (
 )
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
-from uring.cli.timer_sets import read_workers, unknown_set, warn_if_misspelt, warn_if_unknown
+from uring.cli.timer_sets import (
+    list_timers,
+    read_sets,
+    read_workers,
+    unknown_set,
+    warn_if_misspelt,
+    warn_if_unknown,
+)
 from uring.cli.with_client import with_client
 from uring.client import Timer
 from uring.client.jobs.backoff import DELAY_SECONDS_MAX
@@ -52,6 +59,8 @@ from uring.core.recipes.timers import Keys, Record
 from uring.utils.inputs.files import InputError
 from uring.utils.inputs.units import format_duration, parse_duration
 from uring.utils.runtime import threaded
+
+UNREADABLE = "unreadable"
 
 _name = click.argument("name")
 _replace = click.option(
@@ -96,21 +105,27 @@ def list_(
     if set_name is None:
         if failed or limit:
             raise click.UsageError("--failed and --limit need a SET")
-        _show_sets(settings, client.all_timers())
+        _show_sets(settings, read_sets(client))
         return
     of_set = client.timers(set_name)
+    unreadable: list[str] = []
     if failed:
         index = Keys(set_name).failed
         named = (of_set.get(item.key.removeprefix(index)) for item in client.keys(index + prefix))
         found = list(islice((each for each in named if each and each.error), limit))
     else:
-        found = of_set.list(prefix, limit=limit)
-    if not found:
+        found, unreadable = list_timers(client, set_name, prefix, limit)
+    if unreadable:
+        warn("this release cannot read some timers; set them again, or cancel them")
+    elif not found:
         warn_if_unknown(client, set_name)
     workers = read_workers(client, set_name, prefix)
     if settings.json:
         for each in found:
             show_json(asdict(each, recurse=False) | {"status": workers.status(each)})
+        # Scripts expect every field in every line.
+        for name in unreadable:
+            show_json(dict.fromkeys(fields_dict(Timer)) | {"name": name, "status": UNREADABLE})
         return
     heads = ["name", "when", "due", "state"]
     rows: list[list[str | None]] = [
@@ -120,9 +135,10 @@ def list_(
         heads.insert(1, "key")
         for row, timer in zip(rows, found, strict=True):
             row.insert(1, timer.concurrency_key)
+    rows += ([name, *[None] * (len(heads) - 2), UNREADABLE] for name in unreadable)
     show_table(rows, *heads)
     # Backlogs can be computed only from a complete, unfiltered list.
-    if not (prefix or failed or len(found) == limit):
+    if not (prefix or failed or len(rows) == limit):
         due = Counter(
             it.concurrency_key for it in found if it.concurrency_key and workers.is_due(it)
         )
@@ -354,7 +370,7 @@ def remove_keys_(client: Client, settings: Settings, set_name: str | None) -> No
 
     Workers before 0.6 can then run these timers.  The keys cannot be restored.
     """
-    names = [each["name"] for each in client.all_timers()] if set_name is None else [set_name]
+    names = [each["name"] for each in read_sets(client)] if set_name is None else [set_name]
     count = 0
     for name in names:
         warn_if_unknown(client, name)

@@ -18,6 +18,7 @@ from uring.etcd_engine.reactor_adapter import await_in, runtime_in
 from uring.etcd_engine.translation import Translation
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.job_passes import JobPasses
 from uring.request_handlers.token_guards import TokenGuards
 from uring.utils.runtime.base import Runtime, Task
 
@@ -35,6 +36,7 @@ class RunningEngine:
         self.engine.follows_all_members = False
         self.keepers: Keepers | None = None
         self._guards = TokenGuards(self.engine, Limits(), runtime.reactor)
+        self.passes = JobPasses(self.engine, runtime.reactor)
         self._authorization = authorization(given.token).get("Authorization")
         self.engine.start()
 
@@ -54,6 +56,7 @@ class RunningEngine:
         return self._guards.authenticate(token, "")
 
     async def stop(self) -> None:
+        self.passes.stop()
         if self.keepers is not None:
             await self.keepers.stop()
         await self.engine.stop()

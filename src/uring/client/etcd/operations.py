@@ -22,12 +22,13 @@ from uring.request_handlers import (
     ring_transfers,
     tokens,
 )
+from uring.request_handlers.all_jobs import GetJobs
 from uring.request_handlers.arguments import Outcome, ReadingTask, Task
-from uring.request_handlers.assignments import GetAllAssignments
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.decode import convert, decode
+from uring.request_handlers.job_passes import JobPasses
 from uring.request_handlers.schedules import GetSchedules
-from uring.request_handlers.timer_counts import GetAllTimers, GetTimers
+from uring.request_handlers.timer_counts import GetTimers
 from uring.request_handlers.values import dumps
 from uring.request_handlers.websocket.session import run_commands
 
@@ -54,11 +55,9 @@ TASKS = (
             lock_holders.BreakLock,
             lock_holders.ListLeases,
             GetSchedules,
-            GetAllTimers,
             GetTimers,
         ),
         *(partitions.GetAllPartitions, partitions.GetPartitions, partitions.Steer),
-        GetAllAssignments,
     )
     | _ABOUT_THE_ENGINE
 )
@@ -84,7 +83,9 @@ async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
     if asking is not None:
         await asking.join()
     try:
-        code, data, error = await _outcome(engine if name in _PUBLIC else guard, operation)
+        code, data, error = await _outcome(
+            engine if name in _PUBLIC else guard, running.passes, operation
+        )
     except UringError as refusal:
         error = refusal
     if error is not None:
@@ -95,12 +96,15 @@ async def carry_out(running: RunningEngine, operation: Operation) -> Answer:
     return Answer(0, code, data, data)
 
 
-async def _outcome(engine: Engine, operation: Operation) -> Outcome:
+async def _outcome(engine: Engine, passes: JobPasses, operation: Operation) -> Outcome:
     match operation.name:
         case "Version":
             return 200, uring.__version__, None
         case "GetChecks":
             return await readiness.GetChecks(verbose=True).run(engine)
+        case "GetJobs":
+            asked = convert(operation.fields, GetJobs)
+            return 200, await asked.run(engine, passes, operation.is_stale), None
         case "Batch":  # takes the JSON text, because a batch's limits apply to its encoded size
             return (
                 200,

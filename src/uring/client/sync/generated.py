@@ -1744,6 +1744,9 @@ class BaseClient(Facade, core="uring.client.base.BaseClient"):
     def all_timers(self, stale: bool = False) -> list[dict[str, Any]]:
         """Return all timer sets, each with its number of waiting, late and failed timers.
 
+        The sets are counted after this call begins.  With thousands of sets, that can take longer
+        than the client's timeout.  A token with prefixes gets the sets that it may read whole.
+
         With ``stale=True``, the node uses its local copy of the data, which may be out of date.
         """
         return self._wait(self._core.all_timers, stale)

@@ -39,6 +39,7 @@ ROUTES = {
     "ListLocks": "GET /locks",
     "BreakLock": "POST /locks/break",
     "ListLeases": "GET /lease",
+    "GetJobs": "GET /jobs",
     "GetSchedules": "GET /schedules",
     "GetAllTimers": "GET /timers",
     "GetTimers": "GET /timers/:name",

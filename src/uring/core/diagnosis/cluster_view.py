@@ -88,15 +88,17 @@ class ProbeResult:
     partitions: tuple[Mapping[str, Any], ...] = ()
     """The response of GET /partitions."""
     schedules: tuple[Mapping[str, Any], ...] = ()
-    """The response of GET /schedules."""
+    """The "schedules" of GET /jobs.  Only one node of each cluster is asked."""
     timers: tuple[Mapping[str, Any], ...] = ()
-    """The response of GET /timers."""
+    """The "timers" of GET /jobs."""
     assignments: tuple[Mapping[str, Any], ...] = ()
-    """The response of GET /assignments."""
+    """The "assignments" of GET /jobs."""
     processes: tuple[ProcessProblems, ...] = ()
     """The problems that client processes have published."""
     ring_nodes: tuple[Mapping[str, Any], ...] = ()
     """The workers of the hash ring, from GET /mring/handoff."""
+    unchecked: tuple[tuple[str, str], ...] = ()
+    """What could not be read, or not completely, as (subject, reason) pairs."""
     checks: tuple[str, ...] = ()
     """The failed checks of GET /readyz, which needs no token."""
 

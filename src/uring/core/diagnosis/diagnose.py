@@ -32,6 +32,7 @@ from uring.errors import TlsRequired
 CLOCK_SECONDS = 2.0
 """Clock skew above this is reported, because it affects certificate checks and log timestamps."""
 HERE = "this machine"
+GAPS_SHOWN = 10
 
 _CONNECTION_ERRORS = {
     "refused": (Outcome.REFUSED, "connection refused: nothing is listening there"),
@@ -60,7 +61,28 @@ def diagnose(view: ClusterView) -> list[Finding]:
         for member in cluster.members.values():
             if member.id not in wiped and (member.answer or member).address not in diverged:
                 found += check_member(view, cluster, member)
-    return ordered(filter(None, [*found, *_check_clocks(view)]))
+    found += _check_clocks(view)
+    return ordered(filter(None, [*found, *_not_checked(view, any(found))]))
+
+
+def _not_checked(view: ClusterView, has_findings: bool) -> Iterator[Finding]:
+    """Yield a finding if a check could not run, or left something out."""
+    # If a node serves no reads at all, another finding says why, and this one would add nothing.
+    results = [each for each in view.results if not (each.read_error and has_findings)]
+    gaps = list(dict.fromkeys(gap for each in results for gap in each.unchecked))
+    if not gaps:
+        return
+    evidence = [f"{subject}: {reason}" for subject, reason in gaps[:GAPS_SHOWN]]
+    if len(gaps) > GAPS_SHOWN:
+        evidence.append(f"and {len(gaps) - GAPS_SHOWN} more")
+    advice = f"uring --token-file FILE -e {results[0].address} doctor"
+    yield Finding(
+        Kind.NOT_CHECKED,
+        "jobs",
+        "some could not be checked, so their problems are not reported",
+        evidence,
+        [f"{advice}  # a full report needs a read token without prefixes"],
+    )
 
 
 def diagnose_from_node(
@@ -68,11 +90,13 @@ def diagnose_from_node(
     nodes: Sequence[Mapping[str, Any]],
     scheme: str = "",
     processes: tuple[ProcessProblems, ...] = (),
+    unchecked: tuple[tuple[str, str], ...] = (),
 ) -> list[Finding]:
     """Return the findings that one node can derive from its own GET /status and GET /cluster.
 
     ``scheme`` is "https://" if clients connect to the node with TLS.  ``processes`` holds the
-    problems that client processes report.  This function does not block.
+    problems that client processes report, and ``unchecked`` what could not be read of them.  This
+    function does not block.
     """
     own = next((node for node in nodes if node.get("id") == status.get("id")), {})
     # A non-member that has applied no log entries is still being added, so don't report it as
@@ -88,6 +112,7 @@ def diagnose_from_node(
         clock=(0.0, 0.0),
         read_error=str(status.get("unavailable") or ""),
         processes=processes,
+        unchecked=unchecked,
     )
     results = [result]
     for problem in result.problems:

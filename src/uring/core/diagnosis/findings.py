@@ -63,6 +63,7 @@ class Kind(StrEnum):
     TLS = "tls"
     UNAUTHORIZED = "no token"
     UNREACHABLE = "unreachable"
+    NOT_CHECKED = "not checked"
 
 
 def _lines(lines: Iterable[str]) -> tuple[str, ...]:

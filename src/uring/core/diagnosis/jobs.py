@@ -8,7 +8,7 @@ from typing import Any
 
 from uring.core.diagnosis.findings import Finding, Kind
 from uring.core.recipes.celery_names import ACTIVE_BEAT, DELAYED_TASKS
-from uring.core.recipes.problems import ProcessProblems
+from uring.core.recipes.problems import PROCESSES_MAX, ProcessProblems
 from uring.core.recipes.timer_status import GIVEN_UP
 
 _PROCESSES_MAX = 5
@@ -125,18 +125,35 @@ def _check_set(found: Mapping[str, Any]) -> Iterator[Finding]:
         elif found["workers"]:
             reason = f"{found['running']} running, the longest for {found['longest_run']} s"
             remedy = f"start more workers, or raise concurrency=; if jobs hang, {_LIMIT}"
-        elif found["name"].endswith(DELAYED_TASKS):
-            reason = "no Celery beat sends these delayed tasks"
-            remedy = "run celery beat with -S uring or -S uring.database, and a token for timers/"
         else:
-            reason = "no worker is running"
-            remedy = f"start the program that calls client.timers({found['name']!r}).run"
+            reason, remedy = _missing_worker(found["name"])
         text = f"{_timers(found['late'])} should have started, up to {found['overdue']} s ago"
         yield finding(Kind.OVERDUE, "late", f"{text}: {reason}", remedy)
+    elif found["waiting"] and not (found["workers"] or found.get("paused")):
+        yield _unserved_set(found)
     if found["examples"]["failed"]:
         text = f"the last attempt of {_timers(found['failed'])} has failed{_prospects(found)}"
         remedy = f"uring timers retry {name} --failed  # after fixing the cause; or: {cancel}"
         yield finding(Kind.FAILED_RUN, "failed", text, look, remedy)
+
+
+def _missing_worker(name: str) -> tuple[str, str]:
+    """Return the description and the remedy for a timer set that has no workers."""
+    if name.endswith(DELAYED_TASKS):
+        remedy = "run celery beat with -S uring or -S uring.database, and a token for timers/"
+        return "no Celery beat sends these delayed tasks", remedy
+    return "no worker is running", f"start the program that calls client.timers({name!r}).run"
+
+
+def _unserved_set(found: Mapping[str, Any]) -> Finding:
+    reason, remedy = _missing_worker(found["name"])
+    look = f"uring timers list {shlex.quote(found['name'])}"
+    return Finding(
+        Kind.UNSERVED,
+        f"timers {found['name']!r}",
+        f"{_timers(found['waiting'])} will not start: {reason}",
+        next=[remedy, f"{look}  # if the set was renamed, set these timers again, or cancel them"],
+    )
 
 
 def _paused_set(found: Mapping[str, Any]) -> Finding:
@@ -163,6 +180,12 @@ def _prospects(found: Mapping[str, Any]) -> str:
     counts = {"retrying": found.get("retrying"), GIVEN_UP: found.get("given_up")}
     parts = [f"{count} {status}" for status, count in counts.items() if count]
     return f" ({', '.join(parts)})" if parts else ""
+
+
+def process_gaps(error: str = "", has_more: bool = False) -> tuple[tuple[str, str], ...]:
+    """Describe what a read of the processes' problems has missed, for ``ProbeResult.unchecked``."""
+    reason = f"only those of {PROCESSES_MAX} processes were read" if has_more else error
+    return (("the problems that workers report", reason),) if reason else ()
 
 
 def check_processes(processes: Iterable[ProcessProblems]) -> Iterator[Finding]:

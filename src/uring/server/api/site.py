@@ -17,6 +17,7 @@ from uring.core.engine.interface import Engine
 from uring.errors import Forbidden, UpgradeRequired, UringError
 from uring.request_handlers import replies
 from uring.request_handlers.client_limits import Limits
+from uring.request_handlers.job_passes import JobPasses
 from uring.request_handlers.replies import Response
 from uring.server.api.authentication import (
     PROBES,
@@ -125,6 +126,7 @@ class UringSite(Site):
         resource: Resource,
         authenticator: Authenticator,
         websockets: SessionFactory,
+        passes: JobPasses,
         allowed_hosts: frozenset[str],
         allowed_origins: frozenset[str],
     ) -> None:
@@ -137,6 +139,7 @@ class UringSite(Site):
         self.engine = authenticator.engine
         self.access = authenticator.engine.access
         self.websockets = websockets
+        self._passes = passes
         self.turns = websockets.turns
         self.banner = f"uring/{websockets.version}".encode()
         self.allowed_hosts = allowed_hosts
@@ -185,6 +188,7 @@ class UringSite(Site):
         self._sweep()
 
     def stopFactory(self) -> None:
+        self._passes.stop()
         if self._sweeping is not None and self._sweeping.active():
             self._sweeping.cancel()
         self._sweeping = None
@@ -268,11 +272,13 @@ def make_site(
     pages.  ``bounds`` are the limits to report in /metrics.
     """
     turns = FairShare(reactor) if turns is None else turns
+    passes = JobPasses(engine, reactor)
 
     def make_routes(engine: Engine) -> tuple[Keys, Any]:
         rest = Rest(
             engine,
             limits,
+            passes,
             version,
             counts=lambda: (len(site.channels), len(sessions.open)),
             bounds=bounds or {},
@@ -282,5 +288,5 @@ def make_site(
     authenticator = Authenticator(engine, limits, reactor, make_routes)
     sessions = SessionFactory(authenticator, limits, reactor, version, turns)
     root = Root(authenticator, WebSocketResource(sessions))
-    site = UringSite(root, authenticator, sessions, allowed_hosts, allowed_origins)
+    site = UringSite(root, authenticator, sessions, passes, allowed_hosts, allowed_origins)
     return site

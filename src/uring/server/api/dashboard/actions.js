@@ -1,5 +1,6 @@
 // Action buttons. They ask for confirmation before interrupting work, and report the outcome.
 
+import { noteChange } from "./job_summary.js";
 import { $, button, having, icon, update, write } from "./page.js";
 import { accepted, ask, rights, Unreachable } from "./requests.js";
 
@@ -64,6 +65,7 @@ async function perform(panel, wanted) {
     const text = isUnknown ? "The outcome is unknown. Check whether it took effect before you retry." : `Not done: ${error.message}`;
     tell("bad", error.progress ? `${text} (${error.progress})` : text);
   }
+  if (isSent) noteChange(wanted.prefix);
   await panel.refresh();
   setTimeout(() => panel.refresh(), SETTLE_MS);
 }

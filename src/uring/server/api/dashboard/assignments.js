@@ -2,9 +2,10 @@
 
 import { byName, counted, shortened, whole, workerLabel } from "./formats.js";
 import { pager, stateTag, table } from "./job_parts.js";
+import { readSummary } from "./job_summary.js";
 import { $, clipped, element, empty, having, icon, update } from "./page.js";
 import { Panel } from "./panels.js";
-import { accepted, look, read, readSets } from "./requests.js";
+import { accepted, look, read } from "./requests.js";
 
 const EVERY_MS = 5000;
 const SHOWN_MAX = 50;
@@ -52,10 +53,10 @@ async function withItems(set, text, size) {
 }
 
 async function readAll() {
-  const text = search.value, all = await readSets("assignments"), shown = all.slice(0, SHOWN_MAX);
+  const text = search.value, all = await readSummary("assignments"), shown = all.slice(0, SHOWN_MAX);
   const size = Math.min(ITEMS_OF_A_SET, Math.floor(ITEMS_OF_ALL_SETS / shown.length));
   const sets = await Promise.all(shown.map((set) => withItems(set, text, size)));
-  return { text, sets, hasMore: all.length > SHOWN_MAX };
+  return { text, sets, hasMore: all.length > SHOWN_MAX, isIncomplete: all.isIncomplete, gaps: all.note };
 }
 
 function itemRow({ name, state, owner, error }) {
@@ -86,7 +87,8 @@ function row(set) {
   return having(made, { "data-key": set.name });
 }
 
-function note({ text, sets, hasMore }) {
+function note({ text, sets, hasMore, isIncomplete, gaps }) {
+  if (isIncomplete) return gaps;
   if (hasMore) return "There are more sets. Run uring assignments to list them all.";
   return text && !sets.some((set) => set.found.length || set.isPartial) ? `No item's name contains “${shortened(text)}”.` : "";
 }

@@ -48,6 +48,7 @@ function follow() {
   for (const panel of [listPanel, detailPanel]) panel.refresh();
   const page = view() + route().set;
   if (shownPage !== page) moveFocus();
+  if (shownPage !== page && route().set) timerPanel.refresh();
   shownPage = page;
 }
 

@@ -115,6 +115,9 @@ export class Panel {
 
 export const problemsOfPanels = () => panels.reduce((sum, panel) => sum + panel.problems, 0);
 
+// Whether a panel was refused, has failed, or has left something out, so that it may hide problems.
+export const hasUncheckedPanels = () => panels.some((panel) => panel.data ? panel.data.isIncomplete : panel.error);
+
 export const troubledPanels = () => panels.filter((panel) => panel.problems > 0);
 
 export function refreshPanels() {

@@ -51,7 +51,7 @@ export function accepted(answer) {
 export const look = (path) => ask(`${path}${path.includes("?") ? "&" : "?"}consistency=stale`);
 export const read = async (path) => accepted(await look(path));
 
-// Reads all sets of a kind, such as "partitions" or "timers". A token that is restricted to prefixes can't
+// Reads all sets of a kind, such as "partitions". A token that is restricted to prefixes can't
 // list them, so fall back to reading the sets that its prefixes name.
 export async function readSets(kind) {
   const answer = await look(`/${kind}`), pattern = new RegExp(`^${kind}/([^/]+)/?$`);

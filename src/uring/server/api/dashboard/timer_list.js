@@ -1,6 +1,6 @@
 // The timer search results on the jobs page.
 
-import { byName, exactDuration } from "./formats.js";
+import { byName, exactDuration, whole } from "./formats.js";
 import { setPath } from "./job_actions.js";
 import { jobsLink, route, view } from "./job_links.js";
 import { pager, stateTag, table, timetable, when } from "./job_parts.js";
@@ -11,6 +11,7 @@ import { retryFailedButton } from "./set_actions.js";
 import { timerPanel } from "./timers.js";
 
 const PAGE = 50, PAGE_OF_EACH_SET = 10;
+const SEARCHED_SETS_MAX = 100; // each set costs a request
 const EVERY_MS = 3000, EVERY_MS_OF_A_SCAN = 60_000;
 const SEARCH_MS = 500, SCAN_MS = 5000; // time limits, after which a partly filled page is shown
 let cursors = [""]; // the cursors of the current page and all earlier pages
@@ -21,11 +22,15 @@ const allSets = () => (timerPanel.data ?? []).toSorted((one, other) => byName(on
 
 // Returns the sets to search. If there are several sets and no search or filter, the user must select one
 // first.
-function searchedSets() {
-  const { show, set, q, state } = route(), names = allSets().map(({ name }) => name);
+function wantedSets() {
+  const { show, set, q, state } = route(), all = allSets();
+  // If not all sets can be searched, skip those that have no timers in this state according to the summary.
+  const names = all.filter((each) => all.length <= SEARCHED_SETS_MAX || (each[state] ?? true)).map(({ name }) => name);
   if (view() !== "list" || show === "schedules") return [];
   return set ? [set] : q || state || names.length === 1 ? names : [];
 }
+
+const searchedSets = () => wantedSets().slice(0, SEARCHED_SETS_MAX);
 
 // Returns a string that identifies the current query, so that responses to an outdated query can be
 // discarded.
@@ -109,8 +114,9 @@ function drawTimers(data, panel) {
   empty("set-missing", pages && data.missing ? `Not found: ${data.missing}` : "");
   if (!sets.length || !pages) return update($("job-timer-list"), sets.length > 0 && element("p", "empty", panel.absence));
   if (data.missing) return update($("job-timer-list"));
-  const shown = pages.filter(({ timers, cursor }) => timers.length || cursor || cursors.length > 1);
-  update($("job-timer-list"), ...shown.map((page) => drawPage(page, sets.length === 1, data.within)), searchNote(!shown.length, data.within));
+  const shown = pages.filter(({ timers, cursor }) => timers.length || cursor || cursors.length > 1), wanted = wantedSets().length;
+  update($("job-timer-list"), ...shown.map((page) => drawPage(page, sets.length === 1, data.within)), searchNote(!shown.length, data.within),
+    wanted > sets.length && element("p", "empty", `Only ${whole(sets.length)} of ${whole(wanted)} sets were searched. Select a set to search it.`));
 }
 
 let drawnSets = "";

@@ -3,7 +3,7 @@
 import { counted, shortened, timeOf, whole } from "./formats.js";
 import { jobsLink, route, view } from "./job_links.js";
 import { stateTag, table } from "./job_parts.js";
-import { $, clipped, element, having, icon, link, update, write } from "./page.js";
+import { $, button, clipped, element, having, icon, link, update, write } from "./page.js";
 import { cancelManyButton, ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
 import { sparkline, timerCharts } from "./timer_charts.js";
 import { byUrgency, latenessOf, timerPanel } from "./timers.js";
@@ -13,6 +13,8 @@ const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Lat
 let shownSet = "";
 let shownSearch = "";
 
+const ROWS = 200; // drawing thousands of rows at once would freeze the page
+let rowsShown = ROWS;
 const SPARKLINES_MAX = 50; // each sparkline costs a request
 const redraw = () => timerPanel.redraw();
 
@@ -69,12 +71,15 @@ function draw(data, panel) {
   $("job-timers").hidden = show === "schedules";
   drawChosen(chosen, q);
   const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
-  const backlogs = listed.flatMap(backlogRows);
+  const shown = listed.slice(0, rowsShown), backlogs = shown.flatMap(backlogRows);
+  const showMore = () => { rowsShown += ROWS; redraw(); };
   update($("job-sets"),
-    table("Sets of timers", ["Set", "Backlog", "Workers", ...Object.keys(COUNTS), ""], listed.map(setRow)),
+    table("Sets of timers", ["Set", "Backlog", "Workers", ...Object.keys(COUNTS), ""], shown.map(setRow)),
+    listed.length > shown.length && element("p", "actions pager", button("small", showMore, `Show more of the ${whole(listed.length)} sets`)),
+    !set && data?.note && element("p", "empty", data.note),
     backlogs.length > 0 && element("h4", null, "Largest backlogs"),
     table("Largest backlogs", ["Concurrency key", "Set", "Due", "Running", ""], backlogs),
-    !set && !sets.length && element("p", "empty", data ? "There are no timers." : panel.absence));
+    !set && !sets.length && !data?.isIncomplete && element("p", "empty", data ? "There are no timers." : panel.absence));
   update($("job-set"), set && link(jobsLink({ ...route(), set: "", show: "timers" }), "All sets"));
 }
 

@@ -2,10 +2,10 @@
 // data.
 
 import { byName, counted, duration, shortened, whole } from "./formats.js";
-import { jobsLink } from "./job_links.js";
+import { jobsLink, route } from "./job_links.js";
+import { readSummary } from "./job_summary.js";
 import { $, clipped, element, empty, having, icon, link, update } from "./page.js";
 import { Panel } from "./panels.js";
-import { readSets } from "./requests.js";
 
 const EVERY_MS = 5000;
 const FEW = 6;
@@ -66,9 +66,10 @@ function draw(data, panel) {
   const sets = (data ?? []).toSorted(byUrgency);
   const shown = sets.filter((set, place) => place < FEW || needsAttention(set)).slice(0, SHOWN_MAX);
   panel.problems = sets.flatMap(problemsOf).length;
-  panel.root.hidden = data ? !data.length : !panel.error;
+  panel.root.hidden = data ? !data.length && !data.isIncomplete : !panel.error;
   update($("timer-list"), ...shown.map(row));
-  empty("timers-note", !data ? panel.absence : sets.length > shown.length ? `The Jobs page lists all ${whole(sets.length)} sets.` : "");
+  const more = sets.length > shown.length && `The Jobs page lists all ${whole(sets.length)} sets.`;
+  empty("timers-note", data ? [more, data.note].filter(Boolean).join(" ") : panel.absence);
 }
 
-export const timerPanel = new Panel("timers", EVERY_MS, () => readSets("timers"), draw);
+export const timerPanel = new Panel("timers", EVERY_MS, () => readSummary("timers", route().set), draw);

@@ -6,7 +6,7 @@ from attrs import define
 from msgspec import Struct
 from twisted.web.http import Request
 
-from uring.request_handlers.assignments import GetAllAssignments, GetAssignment, GetAssignments
+from uring.request_handlers.assignments import GetAssignment, GetAssignments
 from uring.server.api.rest.base_routes import Routes
 from uring.server.api.rest.parameters import name_in, parse_query
 
@@ -21,7 +21,7 @@ class AssignmentRoutes(Routes):
 
     @app.route("/assignments", methods=["GET"])
     async def all_assignments(self, request: Request) -> bytes:
-        return await self.run(request, GetAllAssignments())
+        return await self.all_sets(request, "assignments")
 
     @app.route("/assignments/<name>", methods=["GET"])
     async def assignments(self, request: Request, name: str) -> bytes:

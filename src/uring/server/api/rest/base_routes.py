@@ -14,10 +14,13 @@ from uring.core.engine.requests import read, write
 from uring.core.keyspace.commands import Query
 from uring.errors import UringError
 from uring.request_handlers import replies
+from uring.request_handlers.all_jobs import list_sets
 from uring.request_handlers.arguments import ChangingTask, Outcome, Read, ReadingTask, Task, Write
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.decode import decode
 from uring.request_handlers.idempotent_tasks import run_once
+from uring.request_handlers.job_passes import JobPasses
+from uring.request_handlers.job_summary import JobKind
 from uring.request_handlers.kv import Repeatable
 from uring.request_handlers.values import dumps
 from uring.server.api.rest.conditional_requests import parse_call
@@ -33,6 +36,7 @@ class Routes:
 
     engine: Engine
     limits: Limits
+    passes: JobPasses
     app = RouteTable()
 
     async def run(self, request: Request, arguments: Write | Read | Task, status: int = 0) -> bytes:
@@ -57,6 +61,13 @@ class Routes:
             return shielded(Deferred.fromCoroutine(task.run(self.engine, is_stale(request))))
         call = parse_call(request.requestHeaders) if isinstance(task, ChangingTask) else None
         return shielded(Deferred.fromCoroutine(run_once(self.engine, task, call)))
+
+    async def all_sets(self, request: Request, kind: JobKind) -> bytes:
+        """Respond with a list of sets.  Headers give the summary's age, and count its omissions."""
+        summary = await list_sets(self.engine, self.passes, kind, is_stale(request))
+        request.setHeader(b"Uring-Summary-Age", str(summary.age).encode())
+        request.setHeader(b"Uring-Left-Out", b"%d" % len(summary.left_out))
+        return as_json(request, 200, summary.jobs[kind])
 
     async def query(self, request: Request, query: Query) -> Any:
         """Run a query with the consistency that the request asks for."""

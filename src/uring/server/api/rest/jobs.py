@@ -8,11 +8,12 @@ from attrs import define
 from twisted.web.http import Request
 
 from uring.errors import BadRequest
+from uring.request_handlers.all_jobs import GetJobs
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.schedules import GetHistory, GetSchedules, SteerSchedule
 from uring.request_handlers.timer_actions import FailedTimers, RetryFailed, SteerTimer
 from uring.request_handlers.timer_charts import GetTimerChart
-from uring.request_handlers.timer_counts import GetAllTimers, GetTimers
+from uring.request_handlers.timer_counts import GetTimers
 from uring.request_handlers.timer_reads import GetTimer, OneTimer
 from uring.request_handlers.timer_search import ListTimers, Search
 from uring.request_handlers.timer_steering import (
@@ -21,7 +22,7 @@ from uring.request_handlers.timer_steering import (
     PauseTimers,
     ResumeTimers,
 )
-from uring.server.api.rest.base_routes import Routes, body
+from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
 from uring.server.api.rest.parameters import job_name_in, parse_query
 
 _EMPTY_BODIES = (b"", b"{}", b"null")
@@ -30,6 +31,11 @@ _EMPTY_BODIES = (b"", b"{}", b"null")
 @define(eq=False, slots=False)
 class JobRoutes(Routes):
     app = Routes.app
+
+    @app.route("/jobs", methods=["GET"])
+    async def jobs(self, request: Request) -> bytes:
+        asked = parse_query(request.uri, GetJobs, strict=True)
+        return as_json(request, 200, await asked.run(self.engine, self.passes, is_stale(request)))
 
     @app.route("/schedules", methods=["GET"])
     async def schedules(self, request: Request) -> bytes:
@@ -47,7 +53,7 @@ class JobRoutes(Routes):
 
     @app.route("/timers", methods=["GET"])
     async def all_timers(self, request: Request) -> bytes:
-        return await self.run(request, GetAllTimers())
+        return await self.all_sets(request, "timers")
 
     @app.route("/timers/<name>", methods=["GET"])
     async def timers(self, request: Request, name: str) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any
@@ -14,8 +15,11 @@ from uring.core.engine.histogram import Histogram
 from uring.core.engine.interface import Engine
 from uring.core.engine.timer_activity import TimerActivity
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.request_handlers.job_summary import KINDS, Omission, Summary
 
 CONTENT_TYPE = b"text/plain; version=0.0.4; charset=utf-8"
+FEW_JOBS = 50
+"""The metrics of more schedules and sets than this are rendered in a thread."""
 
 ROLES = ("Leader", "Follower", "Candidate", "PreCandidate", "Learner")
 CODES = (200, 201, 400, 403, 404, 409, 412, 413, 421, 500, 503, 504, 507)
@@ -182,12 +186,33 @@ class NodeCollector(Collector):
 
 @define(eq=False)
 class JobCollector(Collector):
-    """Builds metrics from the results of GET /schedules, GET /timers and GET /assignments."""
+    """Builds metrics from the summary of all jobs."""
 
     schedules: Sequence[Mapping[str, Any]]
     timers: Sequence[Mapping[str, Any]]
     assignments: Sequence[Mapping[str, Any]] = ()
     activities: Mapping[bytes, TimerActivity] = Factory(dict)
+    left_out: Sequence[Omission] | None = None
+    """What the summary leaves out, or None if this node does not export jobs."""
+    age: float | None = None
+
+    @classmethod
+    def of(cls, summary: Summary | None, activities: Mapping[bytes, TimerActivity]) -> JobCollector:
+        if summary is None:
+            return cls([], [])
+        schedules, timers, assignments = (summary.jobs[kind] for kind in KINDS)
+        return cls(schedules, timers, assignments, activities, summary.left_out, summary.age)
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.schedules) + len(self.timers) + len(self.assignments) > FEW_JOBS
+
+    def render(self) -> bytes:
+        """Return the metrics in Prometheus's text format.  This may run in a thread.
+
+        It is several times as fast as ``generate_latest``, which matters with thousands of sets.
+        """
+        return "".join(map(_as_text, self.collect())).encode()
 
     def collect(self) -> Iterator[core.Metric]:
         schedules = [
@@ -199,6 +224,25 @@ class JobCollector(Collector):
             for field, (name, text) in metrics.items():
                 yield _labelled(name, text, "name", {each["name"]: each[field] for each in found})
         yield from self._activities()
+        yield from self._coverage()
+
+    def _coverage(self) -> Iterator[core.Metric]:
+        """Yield the metrics that say how old and how complete the others are."""
+        text = "How long ago the node began to count the jobs"
+        age = core.GaugeMetricFamily("uring_jobs_summary_age_seconds", text, labels=[])
+        if self.age is not None:
+            age.add_metric([], self.age)
+        yield age
+        text = "Sets missing from these metrics; at least 1 if their number is unknown"
+        omitted = Counter(each.kind for each in self.left_out or ())
+        counts = {} if self.left_out is None else {str(kind): omitted[kind] for kind in KINDS}
+        yield _labelled("jobs_left_out", text, "kind", counts)
+        text = "Timer sets without the metrics for attempts, delay and backlog"
+        uncharted = core.GaugeMetricFamily("uring_jobs_uncharted_sets", text, labels=[])
+        if self.left_out is not None:
+            names = (each["name"].encode() for each in self.timers)
+            uncharted.add_metric([], sum(name not in self.activities for name in names))
+        yield uncharted
 
     def _activities(self) -> Iterator[core.Metric]:
         """Yield the attempt, delay and backlog metrics of the timer sets in ``self.timers``.
@@ -224,6 +268,20 @@ class JobCollector(Collector):
         yield attempts
         yield delays
         yield _labelled("timers_backlog", "Due timers that have not started", "name", backlogs)
+
+
+def _as_text(family: core.Metric) -> str:
+    name = family.name + ("_total" if family.type == "counter" else "")
+    lines = [f"# HELP {name} {family.documentation}\n# TYPE {name} {family.type}\n"]
+    for sample in family.samples:
+        pairs = [f'{label}="{_escape(text)}"' for label, text in sorted(sample.labels.items())]
+        labels = f"{{{','.join(pairs)}}}" if pairs else ""
+        lines.append(f"{sample.name}{labels} {float(sample.value)}\n")
+    return "".join(lines)
+
+
+def _escape(text: str) -> str:
+    return text.replace("\\", r"\\").replace("\n", r"\n").replace('"', r"\"")
 
 
 def _gauge(name: str, text: str, value: float) -> core.Metric:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import cache
 from importlib.resources import files
 from typing import Any
@@ -15,10 +14,10 @@ from twisted.logger import Logger
 from twisted.web.http import Request
 from werkzeug import exceptions
 
+from uring.core.engine.requests import compute
 from uring.errors import MethodNotAllowed, NotFound, UringError
 from uring.request_handlers import replies
-from uring.request_handlers.arguments import ReadingTask
-from uring.request_handlers.assignments import GetAllAssignments
+from uring.request_handlers.all_jobs import summary_for_metrics
 from uring.request_handlers.asyncapi import asyncapi
 from uring.request_handlers.node_status import (
     GetCluster,
@@ -28,8 +27,6 @@ from uring.request_handlers.node_status import (
     ProbeDisk,
 )
 from uring.request_handlers.readiness import Checks, ready, report
-from uring.request_handlers.schedules import GetSchedules
-from uring.request_handlers.timer_counts import GetAllTimers
 from uring.server.api.dashboard import Dashboard, page, wants_page
 from uring.server.api.rest.assignments import AssignmentRoutes
 from uring.server.api.rest.base_routes import as_json, refuse, sized
@@ -110,28 +107,13 @@ class Rest(
     async def metrics(self, request: Request) -> bytes:
         if self._registry is None:
             self._registry = make_registry(self.engine, lambda: self.counts(), self.bounds)
-        jobs = JobCollector(
-            await self._measure(GetSchedules()),
-            await self._measure(GetAllTimers()),
-            await self._measure(GetAllAssignments()),
-            self.engine.measures.timers.sets,
-        )
-        text = generate_latest(self._registry) + generate_latest(jobs)
-        return sized(request, CONTENT_TYPE, text)
+        jobs = await self._job_metrics()
+        return sized(request, CONTENT_TYPE, generate_latest(self._registry) + jobs)
 
-    async def _measure(self, task: ReadingTask) -> list[dict[str, Any]]:
-        """Return the list that ``task`` reads for /metrics, or an empty list on a follower.
-
-        A read on a follower might block, so only the leader and gateways (servers that run with
-        --engine) report these metrics.
-        """
-        status = self.engine.status()
-        if status["role"] in ("Leader", "Gateway") and not status["unavailable"]:
-            # The read can fail, for example if the token is restricted to key prefixes.
-            with suppress(UringError):
-                _, found, _ = await task.run(self.engine, is_stale=True)
-                return list(found)
-        return []
+    async def _job_metrics(self) -> bytes:
+        summary = await summary_for_metrics(self.engine, self.passes)
+        collector = JobCollector.of(summary, self.engine.measures.timers.sets)
+        return await compute(self.engine, collector.render, collector.is_large)
 
     @app.route("/livez", methods=["GET"])
     def livez(self, request: Request) -> bytes:
