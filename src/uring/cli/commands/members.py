@@ -8,10 +8,13 @@ from uring.cli import exit_codes
 from uring.cli.exit_codes import Stop
 from uring.cli.node_probe import probe_all
 from uring.cli.output import show, show_json, show_table
+from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client, with_settings
 from uring.client.sync import Client
-from uring.core.diagnosis.cluster_view import Cluster, ClusterView, Outcome
+from uring.core.diagnosis.cluster_view import ClusterView, Outcome
+from uring.core.diagnosis.rejected_nodes import RefusedNodes
+from uring.errors import Conflict, StillLearning
 from uring.utils.inputs.addresses import without_scheme
 
 _node_id = click.argument("node_id", metavar="ID", type=click.IntRange(1, 2**63 - 1))
@@ -32,7 +35,7 @@ def list_(settings: Settings) -> None:
 
     You can query any node, even one that was removed or has no leader.
     """
-    cluster = _cluster(settings)
+    cluster = _view(settings).named[0]
     leader = cluster.leader
     status = cluster.results[0].status
     shown = [
@@ -66,15 +69,15 @@ def list_(settings: Settings) -> None:
         )
 
 
-def _cluster(settings: Settings) -> Cluster:
-    """Probe the endpoints and the members they report, and return the cluster.
+def _view(settings: Settings) -> ClusterView:
+    """Probe the endpoints and the members they report.
 
     Raises Stop if no member of a cluster responds.
     """
     results = probe_all(settings, settings.nodes, depth=1, brief=True)
-    clusters = ClusterView(results).named
-    if clusters:
-        return clusters[0]
+    view = ClusterView(results)
+    if view.named:
+        return view
     reasons = [f"{each.address}: {each.detail or 'it belongs to no cluster'}" for each in results]
     is_refused = any(each.outcome == Outcome.UNAUTHORIZED for each in results)
     raise Stop(exit_codes.FAILED if is_refused else exit_codes.UNAVAILABLE, "; ".join(reasons))
@@ -85,9 +88,41 @@ def _cluster(settings: Settings) -> Cluster:
 @click.argument("address", required=False)
 @with_client
 def add(client: Client, settings: Settings, node_id: int, address: str | None) -> None:
-    """Add a node to the cluster.  You can omit ADDRESS if the node is already running."""
-    client.add_member(node_id, address and without_scheme(address))
-    show(settings, {"id": node_id})
+    """Add a node to the cluster.  You can omit ADDRESS if the node is already running.
+
+    The exit code is 0 once the node is a member, even if it is still a learner.  To wait until it
+    votes, run "uring members promote".  The exit code is 3 for a member that has lost its data.
+    """
+    if client.is_member(node_id):
+        _check_existing_member(settings, node_id)
+    try:
+        client.add_member(node_id, address and without_scheme(address))
+    except StillLearning as pending:
+        warn(f"{pending}.  To wait for that: uring members promote {node_id}")
+        show(settings, {"id": node_id, "voter": False})
+    else:
+        show(settings, {"id": node_id, "voter": True})
+
+
+def _check_existing_member(settings: Settings, node_id: int) -> None:
+    """Raise Stop if a member has lost its data, and warn if it is down.
+
+    The cluster accepts a request to add an existing voter, whatever state that voter is in.
+    """
+    view = _view(settings)
+    cluster = view.named[0]
+    member = cluster.members.get(node_id)
+    if member is None or member.is_alive or not member.is_voter:
+        return
+    # A node that has only just restarted may not have been refused by any peer yet.
+    answers_without_data = member.probe is not None and member.probe.id == node_id
+    if answers_without_data or node_id in RefusedNodes(view).wiped.get(cluster.id, ()):
+        raise Stop(
+            exit_codes.CONFLICT,
+            f"{member.name} is already a member, but has restarted without its data.  Mount its "
+            f"disk, or replace it: uring members remove {node_id} && uring members add {node_id}",
+        )
+    warn(f"{member.name} is already a member, but does not answer; uring doctor says why")
 
 
 @members.command()
@@ -102,6 +137,7 @@ def promote(client: Client, settings: Settings, node_id: int) -> None:
         raise Stop(
             exit_codes.NOT_FOUND, f"node {node_id} is not a member; uring members add {node_id}"
         )
+    _check_existing_member(settings, node_id)
     client.add_member(node_id)
     show(settings, {"id": node_id, "voter": True})
 
@@ -112,8 +148,28 @@ def promote(client: Client, settings: Settings, node_id: int) -> None:
 @with_client
 def remove(client: Client, settings: Settings, node_id: int, force: bool) -> None:
     """Remove a member from the cluster."""
-    client.remove_member(node_id, force)
+    try:
+        client.remove_member(node_id, force)
+    except Conflict:
+        if client.status()["id"] != node_id:
+            raise
+        # A node refuses to remove itself.
+        with settings.blocking_client(*_other_members(settings, node_id)) as other:
+            other.remove_member(node_id, force)
     show(settings, {"id": node_id})
+
+
+def _other_members(settings: Settings, node_id: int) -> list[str]:
+    """Return the addresses at which the other members answer.  Raises Stop if there are none."""
+    cluster = _view(settings).named[0]
+    others = [each for each in cluster.members.values() if each.id != node_id]
+    addresses = [each.answer.address for each in others if each.answer is not None]
+    if not addresses:
+        reason = "no other member answers; name one with --endpoint"
+        if not others:
+            reason = "it is the only member; add another one first"
+        raise Stop(exit_codes.CONFLICT, f"node {node_id} cannot remove itself, and {reason}")
+    return addresses
 
 
 @members.command()
