@@ -48,7 +48,30 @@ class RestoreTests(SynchronousTestCase):
         first, last = result.stdout.splitlines()
         self.assertIn("3 keys of cluster 61616161, backed up by node 1 at 19", first)
         self.assertIn("restored from a backup of cluster", last)
-        self.assertEqual(result.stderr, "")
+
+    def test_restore_warns_that_the_tokens_are_those_of_the_backup(self):
+        (warning,) = self.restore(self.backup("a.backup", 3), *self.place()).stderr.splitlines()
+        self.assertIn("access tokens", warning)
+
+    def test_data_behind_the_link_of_systemd_must_be_moved_away(self):
+        file = self.backup("a.backup", 3)
+        link = self.folder / "uring"
+        private = self.folder / "private" / "uring"
+        options = "--id=1", "--advertise=a:1", f"--data-dir={link}"
+        private.mkdir(parents=True)
+        link.symlink_to("private/uring")
+        self.restore(file, *options)
+
+        link.rename(self.folder / "moved")
+        refused = CliRunner().invoke(main, ["restore", str(file), *options])
+        self.assertNotEqual(refused.exit_code, 0)
+        self.assertIn(f"{private} still has a node's data", refused.stderr)
+        self.assertFalse(link.exists())
+
+        link.symlink_to("private/uring")
+        private.rename(self.folder / "old")
+        self.restore(file, *options)
+        self.assertTrue((private / "journal").exists())
 
     def test_json_has_the_keys_and_the_time(self):
         shown = json.loads(self.restore(self.backup("a.backup", 3), "--check", "--json").stdout)

@@ -264,7 +264,7 @@ class CommandTests(CommandTestCase):
         (port,) = free_ports(1)
         data = str(self.directory / "raft-leveldb-7")
         words = ("restore", file, "--id", "7", "--advertise", f"127.0.0.1:{port}")
-        printed = await self.uring(*words, "--data-dir", data)
+        printed = await self.uring(*words, "--data-dir", data, warns="access tokens")
         self.assertIn("restored from a backup of cluster", printed)
         await self.uring(*words, "--data-dir", data, code=6)
         restored = self.server(7, port, [])

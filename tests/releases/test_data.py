@@ -241,7 +241,8 @@ class DirectoryTests(DataTestCase):
 class BackupTests(DataTestCase):
     async def restore(self, backup, port=1, code=0):
         words = ("--id", "1", "--advertise", f"127.0.0.1:{port}")
-        await self.uring("restore", str(backup), *words, code=code)
+        warns = "" if code else "access tokens"
+        await self.uring("restore", str(backup), *words, code=code, warns=warns)
 
     async def check(self, commit):
         backup, (port,) = unpack(commit, "backup", self.directory / "backup"), free_ports(1)

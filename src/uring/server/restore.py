@@ -43,6 +43,10 @@ def restore_file(
     ValueError, each with a message for the user.
     """
     parse(advertise)
+    if data_dir.is_symlink():
+        # Name the real directory in errors, and create it again if it has been moved away.
+        data_dir = data_dir.resolve()
+    _check_private_directory(data_dir)
     is_new = not os.path.lexists(data_dir)
     if not is_new and (found := _contents(data_dir)):
         raise ValueError(
@@ -64,6 +68,20 @@ def restore_file(
                     raise ValueError(str(problem)) from problem
                 raise
         return backup.manifest
+
+
+def _check_private_directory(data_dir: Path) -> None:
+    """Raise ValueError if systemd would start the node with other data than ``data_dir``'s.
+
+    With DynamicUser=, /var/lib/NAME is only a link to /var/lib/private/NAME.  Moving the link away
+    leaves the data where systemd looks for it.
+    """
+    private = data_dir.absolute().parent / "private" / data_dir.name
+    if os.path.exists(private / "journal"):
+        raise ValueError(
+            f"{private} still has a node's data, which systemd would use instead of {data_dir}; "
+            "move that directory away first"
+        )
 
 
 def _contents(directory: Path) -> list[Path]:

@@ -23,6 +23,11 @@ WRONG_CLOCK = (
     "from this clock, and may be smaller than those after an earlier restore: correct the clock, "
     "empty the data directory, and restore again."
 )
+OLD_TOKENS = (
+    "the new cluster has the backup's access tokens.  Tokens that were removed since are valid "
+    "again, and newer ones are missing.  If the backup has none, anyone who can connect has full "
+    'access.  Check "uring token list" before you let clients in.'
+)
 
 
 @click.command()
@@ -66,6 +71,7 @@ def restore(
                 manifest = restoring.restore_file(file, directory, node_id, address, progress)
             if time.time() < manifest.taken - CLOCK_SECONDS:
                 click.echo(WRONG_CLOCK, err=True)
+            warn(OLD_TOKENS)
             done = f"{directory}: restored from a backup of cluster"
     result = {"file": str(file), **fields(manifest, "cluster", "revision", "taken"), "keys": keys}
     show(settings, result, f"{done} {manifest.cluster}, revision {manifest.revision}")
