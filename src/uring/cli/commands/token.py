@@ -9,6 +9,20 @@ from uring.cli.parameter_types import KEY_PREFIX
 from uring.cli.settings import Settings
 from uring.cli.with_client import with_client
 from uring.client.sync import Client
+from uring.core.recipes import assignments, partitions, problems, rate_limits, timers
+from uring.core.recipes.schedules import keys as schedules
+
+PRESETS = {
+    "jobs": (
+        schedules.PREFIX,
+        timers.PREFIX,
+        assignments.PREFIX,
+        partitions.PREFIX,
+        rate_limits.PREFIX,
+        problems.PREFIX,
+    )
+}
+"""The key prefixes of each --preset."""
 
 
 @click.group()
@@ -21,8 +35,13 @@ def token() -> None:
 @click.option(
     "--role",
     type=click.Choice(["read", "write", "admin"]),
-    required=True,
-    help="The token's permissions.",
+    help="The token's permissions.  Required without --preset, which implies write.",
+)
+@click.option(
+    "--preset",
+    type=click.Choice(list(PRESETS)),
+    help="Limit access to the keys of schedules, timers, items, partitions, rate limits and "
+    "problem reports.  Add --prefix for the program's own keys and locks.",
 )
 @click.option(
     *("--prefix", "prefixes"),
@@ -41,12 +60,17 @@ def add(
     client: Client,
     settings: Settings,
     name: str,
-    role: str,
+    role: str | None,
+    preset: str | None,
     prefixes: tuple[str, ...],
     certificate: bool,
 ) -> None:
     """Create a token for the user or program NAME.  The token is shown only once."""
-    made = client.add_token(role, name, prefixes, certificate)
+    if preset is not None:
+        prefixes = tuple(dict.fromkeys([*PRESETS[preset], *prefixes]))
+    elif role is None:
+        raise click.UsageError("pass --role, or --preset jobs for a program that runs jobs")
+    made = client.add_token(role or "write", name, prefixes, certificate)
     show(settings, made, made["id" if certificate else "token"])
 
 

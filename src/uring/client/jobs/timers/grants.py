@@ -18,11 +18,11 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from attrs import define, field
 
-from uring.client.errors import RETRY_SECONDS
+from uring.client.errors import RETRY_SECONDS, is_transient
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.limit_lookup import LimitLookup, LookupFailed
 from uring.client.jobs.timers.limits import CONCURRENCY_MAX
-from uring.client.problems import LapsingProblem
+from uring.client.problems import LINGER_SECONDS, LapsingProblem
 from uring.client.rate_limits.planning import Slot
 from uring.client.rate_limits.queue import LATE_SECONDS
 from uring.client.rate_limits.rate_limit import RateLimit, RateLimited
@@ -91,9 +91,15 @@ class Grants:
         )
         self._failing: str | None = None
         """The name of the rate limit that has failed last.  Only its success ends the outage."""
+        self._refused_until = -math.inf
         self._has_work = Condition(self._runtime)
 
     # -- for the worker's loop -------------------------------------------------------------------
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether timers need a rate limit that this worker may not use, as with a wrong token."""
+        return self._runtime.seconds() < self._refused_until
 
     def is_needed(self, key: str | None) -> bool:
         """Return whether timers of ``key`` may need a grant, because it may have a rate limit."""
@@ -239,11 +245,19 @@ class Grants:
             slot = await limit._acquire(1, wait)
         except UringError as error:
             self._failing = limit.name
-            self._outage.report(f"cannot be used: {error}", is_certain=isinstance(error, DiskFull))
+            self._report(error)
             raise
         if limit.name == self._failing:
             self._outage.resolve()
+            self._refused_until = -math.inf
         return _Grant(limit, slot, self._runtime.seconds() + LATE_SECONDS)
+
+    def _report(self, error: UringError) -> None:
+        is_refused = not is_transient(error)
+        if is_refused:
+            self._refused_until = self._runtime.seconds() + LINGER_SECONDS
+        is_certain = is_refused or isinstance(error, DiskFull)
+        self._outage.report(f"cannot be used: {error}", is_certain=is_certain)
 
     # -- waiting in line -------------------------------------------------------------------------
 

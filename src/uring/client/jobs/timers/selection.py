@@ -96,6 +96,10 @@ class Selection:
 
     # -- timers that wait ------------------------------------------------------------------------
 
+    @property
+    def is_limit_refused(self) -> bool:
+        return self._grants is not None and self._grants.is_refused
+
     def has_late_timers(self) -> bool:
         now = self._clock.now_ms()
         backlogs = self._keyed.backlogs.by_key.values()

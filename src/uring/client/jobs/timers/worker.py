@@ -247,7 +247,9 @@ class TimerWorker(JobSession):
         # timers are waiting for capacity or for that limit.
         has_limit = self._limits.per_key is not None or self._limits.rate_limit is not None
         has_readers = len(self.keys) > 1 or has_limit
-        marker.is_wanted = is_busy and has_readers and not self._free_places()
+        is_full = is_busy and has_readers and not self._free_places()
+        # A worker that may not use its rate limit has no capacity either, so its timers are late.
+        marker.is_wanted = is_full or self._selection.is_limit_refused
         if marker not in self._exchange.pending and marker.plan():
             self._exchange.add(marker)
 
