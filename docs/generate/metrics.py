@@ -7,6 +7,7 @@ from prometheus_client.core import Metric
 
 from docs.generate.markdown import prose, table
 from uring.core.engine.metrics import Measures
+from uring.server.api.rest.finding_metrics import FindingCollector
 from uring.server.api.rest.metrics import JobCollector, NodeCollector
 
 _SUFFIXES = {"counter": "_total", "info": "_info"}
@@ -19,7 +20,7 @@ _SECTIONS = {
 def all_metrics() -> str:
     status = {"version": "", "role": "", "leader": None, "faults": ()}
     engine = SimpleNamespace(status=lambda: status, gauges=dict, cluster=list, measures=Measures())
-    collectors = NodeCollector(engine, lambda: (0, 0), {}), JobCollector([], [])
+    collectors = NodeCollector(engine, lambda: (0, 0), {}), JobCollector([], []), FindingCollector()
     sections = defaultdict(list, {"Nodes": []})
     for family in (family for each in collectors for family in each.collect()):
         sections[_section(family)].append(_row(family))

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from uring.core.diagnosis.cluster_view import SECURE
+from uring.core.diagnosis.diagnose import diagnose_from_node
+from uring.core.diagnosis.jobs import process_gaps
 from uring.core.engine.interface import Engine
 from uring.core.engine.requests import read
 from uring.core.recipes.problems import PREFIX, PROCESSES_MAX, ProcessProblems
-from uring.errors import Unavailable, UringError
+from uring.errors import UringError
 from uring.request_handlers.arguments import Outcome, Revision, Task
 from uring.request_handlers.named_sets import prefix_range
 
@@ -33,32 +36,27 @@ class GetFindings(Task, frozen=True):
     """Whether the client uses TLS.  If so, suggested commands use https:// addresses too."""
 
     async def run(self, engine: Engine) -> Outcome:
-        # Import the diagnosis modules only when they are needed, to save memory.
-        from uring.core.diagnosis.cluster_view import SECURE
-        from uring.core.diagnosis.diagnose import diagnose_from_node
-        from uring.core.diagnosis.jobs import process_gaps
-
         scheme = SECURE if self.is_secure else ""
-        try:
-            processes, has_more = await _process_problems(engine)
-            gaps = process_gaps(has_more=has_more)
-        except UringError as error:
-            processes = ()
-            gaps = process_gaps(str(error))
+        processes, gaps = await read_problems(engine)
         found = diagnose_from_node(engine.status(), engine.cluster(), scheme, processes, gaps)
         return 200, {"healthy": not found, "findings": [each.json() for each in found]}, None
 
 
-async def _process_problems(engine: Engine) -> tuple[tuple[ProcessProblems, ...], bool]:
-    """Return the problems that client processes report, and whether there are more.
+async def read_problems(
+    engine: Engine,
+) -> tuple[tuple[ProcessProblems, ...], tuple[tuple[str, str], ...]]:
+    """Return the problems that client processes report, and what could not be read.
 
-    The findings matter most during an outage, so this raises Unavailable instead of waiting for a
-    leader.
+    The findings matter most during an outage, so this never waits for a leader.
     """
     if not engine.is_current():
-        raise Unavailable("this node's data may be out of date")
-    (found,) = await read(engine, prefix_range(PREFIX, limit=PROCESSES_MAX), stale=True)
-    return tuple(filter(None, map(ProcessProblems.of, found.items))), found.more
+        return (), process_gaps("this node's data may be out of date")
+    try:
+        (found,) = await read(engine, prefix_range(PREFIX, limit=PROCESSES_MAX), stale=True)
+    except UringError as error:
+        return (), process_gaps(str(error))
+    processes = tuple(filter(None, map(ProcessProblems.of, found.items)))
+    return processes, process_gaps(has_more=found.more)
 
 
 class ProbeDisk(Task, frozen=True):

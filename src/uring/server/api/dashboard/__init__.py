@@ -5,7 +5,6 @@ Start with ``index.html``.  ``app.js`` loads the data, and each panel has its ow
 
 from __future__ import annotations
 
-from functools import cache
 from html import escape
 from importlib.resources import files
 
@@ -31,10 +30,10 @@ ASSETS = {
 }
 """Maps the name of each static file to its content type."""
 
-
-@cache
-def _asset(name: str) -> bytes:
-    return files(__package__).joinpath(name).read_bytes()
+# Read at startup, because an upgrade may replace or delete the files while the node runs.
+_CONTENTS = {
+    name: files(__package__).joinpath(name).read_bytes() for name in (*ASSETS, "index.html")
+}
 
 
 def wants_page(request: Request) -> bool:
@@ -45,7 +44,7 @@ def wants_page(request: Request) -> bool:
 def page(request: Request, engine: Engine) -> bytes:
     """Respond with the dashboard page, using the cluster's name as the title."""
     title = escape(engine.status()["cluster_name"] or "uring").encode()
-    body = _asset("index.html").replace(b"<title></title>", b"<title>%b</title>" % title)
+    body = _CONTENTS["index.html"].replace(b"<title></title>", b"<title>%b</title>" % title)
     return _respond(request, b"text/html; charset=utf-8", body)
 
 
@@ -68,4 +67,4 @@ class Dashboard(Routes):
     def asset(self, request: Request, name: str) -> bytes:
         if name not in ASSETS:
             raise NotFound("the dashboard has no such file")
-        return _respond(request, ASSETS[name], _asset(name))
+        return _respond(request, ASSETS[name], _CONTENTS[name])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import cache
 from importlib.resources import files
 from typing import Any
 
@@ -31,6 +30,7 @@ from uring.server.api.dashboard import Dashboard, page, wants_page
 from uring.server.api.rest.assignments import AssignmentRoutes
 from uring.server.api.rest.base_routes import as_json, refuse, sized
 from uring.server.api.rest.cluster import ClusterRoutes
+from uring.server.api.rest.finding_metrics import collect_findings
 from uring.server.api.rest.jobs import JobRoutes
 from uring.server.api.rest.leases_and_locks import LeaseAndLockRoutes
 from uring.server.api.rest.metrics import CONTENT_TYPE, JobCollector, make_registry
@@ -41,11 +41,12 @@ from uring.server.api.rest.ring import RingRoutes
 from uring.server.api.rest.server_sent_events import serve_events
 
 _log = Logger(namespace="uring.rest")
+# Read at startup, because an upgrade may replace or delete the file while the node runs.
+_OPENAPI = files("uring.server.api.rest").joinpath("openapi.json").read_bytes()
 
 
-@cache
 def openapi() -> bytes:
-    return files("uring.server.api.rest").joinpath("openapi.json").read_bytes()
+    return _OPENAPI
 
 
 @define(eq=False, slots=False)
@@ -108,7 +109,8 @@ class Rest(
         if self._registry is None:
             self._registry = make_registry(self.engine, lambda: self.counts(), self.bounds)
         jobs = await self._job_metrics()
-        return sized(request, CONTENT_TYPE, generate_latest(self._registry) + jobs)
+        findings = generate_latest(await collect_findings(self.engine))
+        return sized(request, CONTENT_TYPE, generate_latest(self._registry) + findings + jobs)
 
     async def _job_metrics(self) -> bytes:
         summary = await summary_for_metrics(self.engine, self.passes)

@@ -1,3 +1,5 @@
+# To monitor several clusters, give each one's targets a different label "cluster".  Every
+# aggregation below keeps that label, so that one cluster cannot hide the state of another.
 groups:
   - name: uring
     rules:
@@ -9,20 +11,58 @@ groups:
           summary: "{{ $labels.instance }} cannot be scraped"
           description: "The process has exited or is not responding. If it has exited, its last log line gives the reason."
       - alert: UringNoLeader
-        expr: max by (job) (uring_has_leader or 0 * up{job="uring"}) == 0
+        # A member that has lost its disk may lead a new cluster of its own, which does not count.
+        expr: >-
+          max by (job, cluster) (
+            (uring_has_leader unless (uring_voters == 1 and on (job, cluster) uring_voters > 2))
+            or 0 * up{job="uring"}
+          ) == 0
         for: 15s
         labels: {severity: critical}
         annotations:
           summary: "The cluster has no leader and cannot accept writes"
           description: "A majority of the voters must be running and able to reach each other. See docs/operations/emergencies.md, and GET /cluster on each node."
       - alert: UringQuorumAtRisk
-        expr: sum by (job) (up{job="uring"}) <= floor(count by (job) (up{job="uring"}) / 2) + 1 and count by (job) (up{job="uring"}) > 1
+        # The leader knows which voters it can count on.  Without its figures, count the targets
+        # that have a leader, because a member can be up and still take no part in the cluster.
+        expr: >-
+          max by (job, cluster) (
+            uring_voters_connected <= floor(uring_voters / 2) + 1 and uring_voters > 1
+            and ignoring (role) uring_role{role="Leader"} == 1
+          )
+          or (
+            sum by (job, cluster) (uring_has_leader or 0 * up{job="uring"})
+            <= floor(count by (job, cluster) (up{job="uring"}) / 2) + 1
+            and count by (job, cluster) (up{job="uring"}) > 1
+            unless on (job, cluster) (uring_voters > 1 and ignoring (role) uring_role{role="Leader"} == 1)
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "One more node failure will stop all writes"
+      - alert: UringNodeCutOff
+        expr: uring_has_leader == 0 and on (job, cluster) uring_has_leader == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running, but takes no part in the cluster"
+          description: "It has lost its data, cannot reach the other members, or is not a member. uring doctor says which."
+      - alert: UringFinding
+        # The excluded kinds have their own alerts.
+        expr: max by (job, cluster, kind) (uring_findings{kind!~"no-quorum|no-leader|no-progress|not-checked|certificate-expires|backup-fails|backups-of-another-cluster"} > 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A node reports the finding {{ $labels.kind }}; uring doctor has the details"
+      - alert: UringCheckIncomplete
+        expr: max by (job, cluster, check) (uring_check_complete) == 0 and on (job, cluster) uring_has_leader == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "No node can read all {{ $labels.check }}, so alerts may be missing"
+          description: "Prometheus needs a token without prefixes. Nodes read the problems of at most 200 processes."
       - alert: UringLeaderChanges
-        expr: max by (job) (increase(uring_leader_changes_total[15m])) > 6
+        expr: max by (job, cluster) (increase(uring_leader_changes_total[15m])) > 6
         labels: {severity: warning}
         annotations:
           summary: "The leader keeps changing"
@@ -45,6 +85,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has less than 1 GB of free disk space; it will reject writes once it reaches its reserve"
+      - alert: UringQuotaNearlyUsed
+        expr: uring_data_bytes / (uring_quota_bytes > 0) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota; at 100%, it refuses new timers and keys"
+          description: "Delete keys, let workers catch up, or raise --quota-mb."
       - alert: UringCertificateExpiresSoon
         expr: uring_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
@@ -72,7 +119,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found backups of another cluster: it may have lost its disk and created an empty cluster"
       - alert: UringMemberLags
-        expr: max by (job) (uring_applied_index) - on (job) group_right () uring_applied_index > 10000
+        expr: max by (job, cluster) (uring_applied_index) - on (job, cluster) group_right () uring_applied_index > 10000
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -83,73 +130,87 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has an overloaded event loop, which delays all requests"
+      - alert: UringWorkerProblem
+        expr: max by (job, cluster, kind) (uring_worker_problems > 0)
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Workers report {{ $value }} problems of the kind {{ $labels.kind }}; uring doctor names them"
   # Only the leader exports these metrics.  "max by" keeps an alert firing when the leader changes.
   - name: uring-work
     rules:
+      - alert: UringJobsNotCounted
+        expr: max by (job, cluster) (uring_jobs_left_out > 0 or uring_jobs_summary_age_seconds > 300)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metrics of jobs are incomplete or out of date, so alerts may be missing"
+          description: "Prometheus needs a token without prefixes. uring doctor says what could not be read."
       - alert: UringScheduleCrashes
-        expr: max by (job, name) (uring_schedule_crashes >= 2 unless uring_schedule_paused == 1)
+        expr: max by (job, cluster, name) (uring_schedule_crashes >= 2 unless uring_schedule_paused == 1)
         labels: {severity: critical}
         annotations:
           summary: "The job of the schedule {{ $labels.name }} has crashed its process {{ $value }} times in a row"
           description: "uring schedules show names the processes. uring schedules pause prevents further attempts."
       - alert: UringScheduleHangs
-        expr: max by (job, name) (uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
+        expr: max by (job, cluster, name) (uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The job of the schedule {{ $labels.name }} has exceeded its time limit or is blocking its next run"
       - alert: UringScheduleFails
-        expr: max by (job, name) (uring_schedule_failed == 1 unless uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
+        expr: max by (job, cluster, name) (uring_schedule_failed == 1 unless uring_schedule_hanging == 1 unless uring_schedule_paused == 1)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The last run of the schedule {{ $labels.name }} has failed; uring schedules show has the error"
       - alert: UringScheduleLate
-        expr: max by (job, name) (uring_schedule_overdue_seconds > 60)
+        expr: max by (job, cluster, name) (uring_schedule_overdue_seconds > 60)
         labels: {severity: warning}
         annotations:
           summary: "A run of the schedule {{ $labels.name }} is {{ $value | humanizeDuration }} late; uring doctor says why"
       - alert: UringTimersCrash
-        expr: max by (job, name) (uring_timers_crashing > 0)
+        expr: max by (job, cluster, name) (uring_timers_crashing > 0)
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} timers of the set {{ $labels.name }} are crashing their workers; uring doctor names them"
       - alert: UringTimersHang
-        expr: max by (job, name) (uring_timers_hanging > 0)
+        expr: max by (job, cluster, name) (uring_timers_hanging > 0)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} timers of the set {{ $labels.name }} have exceeded their time limit or are blocking other runs"
       - alert: UringTimersFail
-        expr: max by (job, name) (uring_timers_failed > uring_timers_crashing + uring_timers_hanging)
+        expr: max by (job, cluster, name) (uring_timers_failed > uring_timers_crashing + uring_timers_hanging)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} timers of the set {{ $labels.name }} have failed; uring timers list --failed has the errors"
       - alert: UringTimersLate
-        expr: max by (job, name) (uring_timers_overdue_seconds > 60)
+        expr: max by (job, cluster, name) (uring_timers_overdue_seconds > 60)
+        for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Timers of the set {{ $labels.name }} are up to {{ $value | humanizeDuration }} late; uring doctor says why"
       - alert: UringTimersFallBehind
         expr: >-
-          sum by (job, name) (rate(uring_timers_delay_seconds_sum[5m]))
-          / sum by (job, name) (rate(uring_timers_delay_seconds_count[5m]))
-          > 10 + sum by (job, name) (rate(uring_timers_delay_seconds_sum[5m] offset 5m))
-          / sum by (job, name) (rate(uring_timers_delay_seconds_count[5m] offset 5m))
-          unless on (job, name) max_over_time(uring_timers_paused[10m]) == 1
+          sum by (job, cluster, name) (rate(uring_timers_delay_seconds_sum[5m]))
+          / sum by (job, cluster, name) (rate(uring_timers_delay_seconds_count[5m]))
+          > 10 + sum by (job, cluster, name) (rate(uring_timers_delay_seconds_sum[5m] offset 5m))
+          / sum by (job, cluster, name) (rate(uring_timers_delay_seconds_count[5m] offset 5m))
+          unless on (job, cluster, name) max_over_time(uring_timers_paused[10m]) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Timers of the set {{ $labels.name }} start {{ $value | humanizeDuration }} after they are due, and the delay is growing"
       - alert: UringItemsFail
-        expr: max by (job, name) (uring_assignments_failing > 0)
+        expr: max by (job, cluster, name) (uring_assignments_failing > 0)
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} items of the set {{ $labels.name }} are failing; uring assignments list --failing has the errors"
       - alert: UringPartitionsUnserved
-        expr: max by (job, name) (uring_partitions_unserved - (uring_partitions_paused or 0 * uring_partitions_unserved) > 0)
+        expr: max by (job, cluster, name) (uring_partitions_unserved - (uring_partitions_paused or 0 * uring_partitions_unserved) > 0)
         for: 1m
         labels: {severity: critical}
         annotations:
