@@ -209,6 +209,12 @@ class NotMember(Unavailable):
     code = "not_member"
 
 
+class OtherCluster(Unavailable):
+    """The request was meant for a cluster that was replaced or restored, or is elsewhere."""
+
+    code = "other_cluster"
+
+
 class Overloaded(Unavailable):
     """The node has too many pending requests."""
 

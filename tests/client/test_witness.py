@@ -226,6 +226,7 @@ class WorkerTests(TestCase):
     async def held(self, client: Client, reactor: Any) -> tuple[HeldLease, Deferred[str]]:
         class Calls:
             former = FormerLeases(TwistedRuntime(reactor))
+            _transport = client._transport
 
             async def grant(self, ttl: float) -> int:
                 return 7

@@ -69,7 +69,8 @@ OPTIONS = (
         type=Parsed("endpoints", parse_endpoints),
         show_envvar=True,
         metavar="HOST:PORT,...",
-        help="Nodes to connect to; one is enough.  For TLS, use https://HOST:PORT.  [default: the "
+        help="Nodes to connect to; list all, because no others are tried.  For TLS, use "
+        "https://HOST:PORT.  [default: the "
         "cluster on this machine]",
     ),
     _option(

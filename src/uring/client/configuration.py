@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import warnings
 from collections.abc import Callable, Sequence
 from datetime import timedelta
@@ -12,10 +11,13 @@ from typing import Any, NamedTuple
 from uring.client.argument_checks import check_flag, check_seconds
 from uring.client.transport.failover import Limits
 from uring.client.transport.requests import authorization
+from uring.client.transport.token_source import TokenSource
 from uring.utils.inputs.addresses import split_list
-from uring.utils.inputs.environment import getenv, unquote
-from uring.utils.inputs.files import expand, read_secret
+from uring.utils.inputs.environment import getenv
+from uring.utils.inputs.files import expand
 from uring.utils.inputs.misspellings import mistaken_variables
+from uring.utils.inputs.token_files import bare_token
+from uring.utils.inputs.token_files import read_token as read_token
 from uring.utils.inputs.units import parse_duration
 from uring.utils.runtime.endpoints import DEFAULT_ENDPOINT, ETCD, endpoint
 
@@ -40,6 +42,12 @@ class Configuration(NamedTuple):
     """A callback that is called once if no node is available, before the client retries."""
     follows_tests: bool = False
     """Whether a running test node overrides the configured endpoints."""
+    token_file: str | None = None
+    """The file that ``token`` came from.  It is read again when a node rejects the token."""
+
+    @property
+    def token_source(self) -> TokenSource:
+        return TokenSource(self.token, self.token_file)
 
     def in_effect(self) -> Configuration:
         """Return a copy of these settings, pointed at the test node if the client should use it."""
@@ -86,11 +94,21 @@ def configure(
 
         authorities(ca)
         ca = os.path.abspath(expand(ca))  # the file is reread later, possibly after a chdir
-    token = _default_token(local_token_file) if token is None else token
+    token_file = None
+    if token is None:
+        token, token_file = _default_token(local_token_file)
     authorization(token)
     certificate = _certificate(cert, key)
     return Configuration(
-        nodes, etcd, timeout, limits, ca, token, certificate, follows_tests=not endpoints
+        nodes,
+        etcd,
+        timeout,
+        limits,
+        ca,
+        token,
+        certificate,
+        follows_tests=not endpoints,
+        token_file=token_file,
     )
 
 
@@ -178,16 +196,16 @@ def _timeout(given: float | timedelta | None) -> float:
     return check_seconds("timeout", given, _TIMEOUT_SECONDS_MIN)
 
 
-def _default_token(local_file: str | None) -> str | None:
+def _default_token(local_file: str | None) -> TokenSource:
     """Return the access token from the environment, or else the one in ``local_file``.
 
     ``local_file`` is the token file that ``uring up --secure`` wrote, if any.
     """
     if file := getenv("URING_TOKEN_FILE"):
-        return read_token(file, "URING_TOKEN_FILE")
+        return TokenSource(read_token(file, "URING_TOKEN_FILE"), os.path.abspath(expand(file)))
     if local_file is None or has_token_variable():
-        return token_in_environment()
-    return read_token(local_file, local_file)
+        return TokenSource(token_in_environment())
+    return TokenSource(read_token(local_file, local_file), local_file)
 
 
 def has_token_variable() -> bool:
@@ -200,14 +218,4 @@ def has_token_variable() -> bool:
 
 
 def token_in_environment() -> str | None:
-    return _bare_token(os.environ.get("URING_TOKEN", "")) or None
-
-
-def read_token(file: str, source: str) -> str:
-    """Read an access token from ``file``, or raise an InputError that mentions ``source``."""
-    return _bare_token(read_secret(file, source))
-
-
-def _bare_token(text: str) -> str:
-    """Strip any quotes, and any ``URING_TOKEN=`` prefix, from an access token."""
-    return unquote(re.sub(r"^(export\s+)?URING_TOKEN\s*=", "", unquote(text)))
+    return bare_token(os.environ.get("URING_TOKEN", "")) or None

@@ -163,8 +163,9 @@ class Context:
                 self.runtime,
                 state.transport.in_order,
                 given.ca,
-                given.token,
+                given.token_source,
                 certificate=given.certificate,
+                cluster=state.transport.cluster,
             )
         return state.witness
 
@@ -212,7 +213,7 @@ class Context:
         given = self.configuration
         network = runtime.network(given.ca, given.certificate)
         return NodeTransport(
-            runtime, network, given.endpoints, given.limits, given.token, self._http
+            runtime, network, given.endpoints, given.limits, given.token_source, self._http
         )
 
     def _forget_ended_loops(self) -> None:

@@ -109,6 +109,9 @@ class FencedKey:
         """
         if not self.token:
             raise LockLost(f"{self.title} is not held")
+        # A new cluster can give the same token to another holder, which would pass the fence.
+        if self._loss is not None and self._calls._transport.cluster.generation:
+            raise LockLost(f"{self.title} is no longer held, and nothing was written")
         fences = self._fences()
         reads = [get_op(key_from_json(each["key"])) for each in fences]
         done = await self._calls.txn([*fences, *as_list("compare", compare)], then, reads)

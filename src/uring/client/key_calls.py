@@ -242,8 +242,14 @@ class KeyCalls:
         The lease expires after ``ttl`` seconds (at least 1) unless you renew it with
         :meth:`keep_alive`.  When it expires, the keys attached to it are deleted.
         """
-        answer = await self._run_once(Command("Grant", {"ttl": check_ttl(ttl)}, self._limits.retry))
-        return int(field(answer.expect(200, 201).data, "id"))
+        fields = {"ttl": check_ttl(ttl)}
+        while True:
+            answer = await self._run_once(Command("Grant", fields, self._limits.retry))
+            lease = int(field(answer.expect(200, 201).data, "id"))
+            # Let a lease expire unused if this client had one with its ID in a previous cluster.
+            # The program may still try to renew or revoke that one.
+            if lease not in self._transport.leases.previous:
+                return lease
 
     async def keep_alive(self, lease: int) -> float:
         """Renew ``lease`` and return its TTL in seconds, or raise NotFound if it has expired."""

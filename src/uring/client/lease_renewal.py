@@ -14,6 +14,7 @@ from uring.client.values import Value
 from uring.client.witness.program import BY_WITNESS, BY_WORKER, KILL_AT, MARGIN
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Runtime
+from uring.utils.runtime.known_cluster import REPLACED
 
 if TYPE_CHECKING:
     from uring.client.witness.launcher import WatchedLease, Witness
@@ -47,6 +48,8 @@ class HeldLease:
     own_key: tuple[str, Value] | None = field(default=None, init=False)
     """The (key, value) pair that proves this lease is ours, even if a new cluster reuses its ID."""
     is_lost: bool = field(default=False, init=False)
+    is_outdated: bool = field(default=False, init=False)
+    """Whether the cluster was replaced, so that the tokens taken under this lease mean nothing."""
     _times: MutableSequence[float] = field(factory=lambda: [0.0] * 3, init=False)
     """The deadlines shared with the witness; see :data:`uring.client.witness.program.BY_WORKER`."""
     _users: int = field(default=0, init=False)
@@ -79,8 +82,16 @@ class HeldLease:
 
     def keep(self, sent_at: float) -> None:
         """Start renewing the lease :attr:`id`, which was requested at the time ``sent_at``."""
+        transport = self.calls._transport
+        transport.cluster.followers[self] = None
+        transport.warn_of_single_endpoint()
         self._renewed(sent_at)
         self._renew_after(self.ttl / RENEWALS - (self.runtime.seconds() - sent_at))
+
+    def cluster_replaced(self) -> None:
+        self.is_outdated = True
+        if self._renewing is not None:
+            self._lose(REPLACED)
 
     async def end(self) -> None:
         """Revoke the lease, which deletes its keys.

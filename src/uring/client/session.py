@@ -59,6 +59,8 @@ class Session:
         self._is_published = False
         self._changed = Condition(self.runtime)
         self._tasks: list[Task[None]] = []
+        self.cluster = context.transport.cluster
+        self.cluster.followers[self] = None
 
     @property
     def key(self) -> str:
@@ -194,6 +196,9 @@ class Session:
             lease.stop()
             self._on_lease_lost()
             self.publish_soon()
+
+    def cluster_replaced(self) -> None:
+        self.revision = 0  # the new cluster's revisions may be lower
 
     async def _follow(self, followed: FollowedKeys) -> None:
         """Keep :attr:`keys` in sync with ``followed``, which must cover the session's own key."""

@@ -88,6 +88,13 @@ class Cluster:
     def is_current(self, elections: int = 1) -> bool:
         return self.seconds() - self._answered_at < elections * CURRENT_SECONDS
 
+    def forget(self) -> None:
+        """Drop the cached revisions, because etcd was replaced or restored."""
+        self.header = m.ResponseHeader()
+        self.tokens_valid_at = 0
+        self.access.is_current = False
+        self._answered_at = float("-inf")
+
     def note(self, response: m.Response) -> int:
         """Record a response's header if it is the newest, and return the response's revision."""
         header = response.header or self.header

@@ -58,6 +58,7 @@ from uring.etcd_engine.translation import Translation
 from uring.etcd_engine.watches import EtcdWatch
 from uring.etcd_engine.writes import Ordering, Repeated, Writes, batches
 from uring.utils.runtime.base import Cancellable, Task
+from uring.utils.runtime.known_cluster import REPLACED, KnownCluster
 from uring.utils.runtime.twisted import TwistedRuntime
 
 T = TypeVar("T")
@@ -141,12 +142,16 @@ class EtcdEngine(WithoutMembers):
         runtime: TwistedRuntime,
         marker_seconds: float = KEEP_SECONDS,
         wait_for_ready: bool = True,
+        cluster: KnownCluster | None = None,
     ) -> None:
         self.address = address
         self.runtime = runtime
         self.clock = runtime.reactor
         network = runtime.network(None)
-        self.channel = channel = Channel(address, runtime, network, wait_for_ready=wait_for_ready)
+        self.channel = channel = Channel(
+            address, runtime, network, wait_for_ready=wait_for_ready, cluster=cluster
+        )
+        channel.cluster.followers[self] = None
         self.etcd = Cluster(channel, Translation(address.prefix), runtime.seconds)
         self.health = Health(channel, runtime)
         self.access = self.etcd.access
@@ -155,8 +160,8 @@ class EtcdEngine(WithoutMembers):
         self.followed_queues: dict[bytes, Any] = {}
         self.warnings: Callable[[float], dict[str, Any]] = _no_warnings
         self._reads = Reads(self.etcd, self.health)
-        marker_leases = MarkerLeases(channel, runtime, marker_seconds)
-        self._writes = Writes(self.etcd, self._reads, self.health, marker_leases)
+        self._marker_leases = MarkerLeases(channel, runtime, marker_seconds)
+        self._writes = Writes(self.etcd, self._reads, self.health, self._marker_leases)
         self._leases = Leases(self.etcd, self._reads)
         self._ordering = Ordering(self.clock)
         self._watches: dict[EtcdWatch, None] = {}
@@ -184,6 +189,13 @@ class EtcdEngine(WithoutMembers):
         if self._following is not None:
             self._following.cancel()
         await self.channel.close()
+
+    def cluster_replaced(self) -> None:
+        self.etcd.forget()
+        self._leases.forget()
+        self._marker_leases.forget()
+        for watch in list(self._watches):
+            watch.end(Unavailable(REPLACED))
 
     def _tick(self) -> None:
         """Tick the watches, and refresh the access tokens, which also tests the connection."""
@@ -219,8 +231,11 @@ class EtcdEngine(WithoutMembers):
         commands = list(map(without_stamp, commands))
         permit = Permit(self.access, self.access.revision, check, commands)
         deadline = self.runtime.seconds() + TIMEOUT_SECONDS
+        generation = self.channel.cluster.generation
 
         async def run() -> list[Any]:
+            if generation != self.channel.cluster.generation:
+                return [Unavailable(REPLACED)] * len(commands)
             if self.runtime.seconds() > deadline:
                 problem = Unavailable("earlier writes took too long; try again")
                 return [problem] * len(commands)

@@ -128,6 +128,9 @@ class MarkerLeases:
             self._usable_until = float("-inf")
         return not found.grantedTTL
 
+    def forget(self) -> None:
+        self._usable_until = float("-inf")
+
     def _grant_soon(self) -> Task[None]:
         if self._granting is None or self._granting.is_done:
             self._granting = self._runtime.start(self._grant())

@@ -50,6 +50,10 @@ class Leadership:
     def is_leader(self) -> bool:
         return bool(self._clock.seconds() < self._valid_until)
 
+    def cluster_replaced(self) -> None:
+        self._lease = 0
+        self._valid_until = float("-inf")
+
     def start(self) -> None:
         self._running = Deferred.fromCoroutine(self._run())
         self._running.addErrback(_cancelled)

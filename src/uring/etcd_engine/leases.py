@@ -198,6 +198,9 @@ class Leases:
         alive = Lease(lease, found.grantedTTL * 1000, True)
         return self._remember(alive) if found.keys else alive, sorted(map(names.name, found.keys))
 
+    def forget(self) -> None:
+        self._known.clear()
+
     def _remember(self, lease: Lease) -> Lease:
         if len(self._known) >= KNOWN_MAX:
             # Clearing the whole cache is fine: most of its leases have expired by now, and the live

@@ -22,6 +22,8 @@ class EtcdService(ApiService):
         engine.warnings = self._warnings.shown
         keepers = Keepers(engine, reactor)
         site = self._create_site(engine)
+        for follower in (keepers.leadership, site.websockets):
+            engine.channel.cluster.followers[follower] = None
         self.security.warn_of_tokens(settings, engine.access)
         self._add(engine.start, engine.stop)
         self._add(keepers.start, keepers.stop)

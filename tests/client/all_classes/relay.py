@@ -50,7 +50,11 @@ class Relay:
         with suppress(OSError):
             while True:
                 client, _ = self._listener.accept()
-                node = socket.create_connection(self._node)
+                try:
+                    node = socket.create_connection(self._node)
+                except ConnectionRefusedError:  # the node is restarting
+                    client.close()
+                    continue
                 self.connections += 1
                 self._sockets += (client, node)
                 for way in ((client, node, True), (node, client, False)):

@@ -236,6 +236,8 @@ class ErrorTests(ClientTestCase):
     def test_codes(self) -> None:
         """Each code raises the exception of its own, with the text of the problem."""
         for code, kind in ERRORS.items():
+            if code == "other_cluster":  # the client waits, and then switches to that cluster
+                continue
             problem = {"code": code, "detail": f"because {code}", "retry_after": 7}
             self.answered(kind.status, problem)
             found = self.failed(self.client.put("k", "v"), kind)

@@ -134,6 +134,13 @@ class Conversation:
             self._timer.cancel()
             self._session.received(*messages)
 
+    def discard(self, reason: str) -> None:
+        """Like :meth:`abort`, but do not execute the commands that wait for their batch."""
+        if self._gathered:
+            self._gathered = []
+            self._timer.cancel()
+        self.abort(reason)
+
     def close(self) -> None:
         self.abort("it was closed")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from uring.client.configuration import Configuration
-from uring.client.transport.requests import authorization
+from uring.client.transport.token_source import TokenSource
 from uring.client.witness.launcher import WatchedLease, Witness
 from uring.core.keyspace.keys import AUTH
 from uring.errors import Unauthorized
@@ -21,23 +21,26 @@ from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.job_passes import JobPasses
 from uring.request_handlers.token_guards import TokenGuards
 from uring.utils.runtime.base import Runtime, Task
+from uring.utils.runtime.known_cluster import KnownCluster
 
 
 class RunningEngine:
     """A started etcd engine, which runs until the client is closed."""
 
-    def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
+    def __init__(
+        self, host: Runtime, address: EtcdAddress, given: Configuration, cluster: KnownCluster
+    ) -> None:
         runtime = runtime_in(host)
         limits = given.limits
         # The client retries a write until its timeout expires.  The idempotency marker, which lets
         # the engine detect those retries, must be kept at least that long.
         marker_seconds = max(KEEP_SECONDS, min(limits.timeout, 86_400))
-        self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready)
+        self.engine = EtcdEngine(address, runtime, marker_seconds, limits.wait_for_ready, cluster)
         self.engine.follows_all_members = False
         self.keepers: Keepers | None = None
         self._guards = TokenGuards(self.engine, Limits(), runtime.reactor)
         self.passes = JobPasses(self.engine, runtime.reactor)
-        self._authorization = authorization(given.token).get("Authorization")
+        self._token = given.token_source
         self.engine.start()
 
     async def guard(self) -> Guard:
@@ -50,7 +53,7 @@ class RunningEngine:
                 await self.engine.catch_up()
             except LoginFailed as error:
                 raise Unauthorized(str(error)) from None
-        return self._guards.for_header(self._authorization, "")
+        return self._guards.for_header(self._token.headers().get("Authorization"), "")
 
     def authenticate(self, token: str) -> Guard:
         return self._guards.authenticate(token, "")
@@ -65,12 +68,21 @@ class RunningEngine:
 class EngineHost:
     """Owns the engine for one event loop, and tracks the calls and connections that use it."""
 
-    def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
+    def __init__(
+        self, host: Runtime, address: EtcdAddress, given: Configuration, cluster: KnownCluster
+    ) -> None:
         self.host = host
+        self._cluster = cluster
         self._address = address
         self._given = given
         self.witness = Witness(
-            host, self._endpoints, address.ca, None, self._about_etcd(), address.certificate
+            host,
+            self._endpoints,
+            address.ca,
+            TokenSource(),
+            self._about_etcd(),
+            address.certificate,
+            cluster,
         )
         self._running: RunningEngine | None = None
         self._stopping: Task[None] | None = None
@@ -96,7 +108,7 @@ class EngineHost:
     @property
     def running(self) -> RunningEngine:
         if self._running is None:
-            self._running = RunningEngine(self.host, self._address, self._given)
+            self._running = RunningEngine(self.host, self._address, self._given, self._cluster)
         return self._running
 
     def start_keepers(self) -> None:
@@ -104,6 +116,7 @@ class EngineHost:
         if running.keepers is None:
             running.keepers = Keepers(running.engine, running.engine.clock)
             running.keepers.leadership.on_grant = self._watch_keeper_lease
+            self._cluster.followers[running.keepers.leadership] = None
             running.keepers.start()
 
     def _watch_keeper_lease(self, lease: int) -> None:

@@ -23,6 +23,7 @@ from uring.etcd_engine.engine import WithoutMembers
 from uring.etcd_engine.reactor_adapter import await_in
 from uring.request_handlers.client_limits import Limits
 from uring.utils.runtime.base import Runtime, Task
+from uring.utils.runtime.known_cluster import REPLACED, KnownCluster
 from uring.utils.runtime.tls_contexts import authorities
 
 
@@ -44,8 +45,9 @@ class EtcdTransport(failover.Transport):
     """A transport that retries calls as usual, but lets the engine choose the etcd member."""
 
     def __init__(self, host: Runtime, address: EtcdAddress, given: Configuration) -> None:
-        super().__init__(host, address.endpoints[:1], given.limits, given.token)
-        self._engines = engines = EngineHost(host, address, given)
+        cluster = KnownCluster(host, len(set(address.endpoints)))
+        super().__init__(host, address.endpoints[:1], given.limits, given.token_source, cluster)
+        self._engines = engines = EngineHost(host, address, given, cluster)
         self.witness = engines.witness
         self.start_keepers = engines.start_keepers
         self._shared: DirectConnection | None = None
@@ -63,6 +65,20 @@ class EtcdTransport(failover.Transport):
     def move_on(self) -> None:
         super().move_on()
         self._retire()
+
+    def cluster_replaced(self) -> None:
+        super().cluster_replaced()
+        # A session remembers revisions, such as those of the locks that it waits for.
+        for conversation in [*self._own, *(each.socket for each in self._connections)]:
+            conversation.discard(REPLACED)
+
+    def _note_success(self, request: Call, answer: Answer) -> None:
+        """Note only leases.  The engine reports what it sees of the cluster by itself."""
+        if isinstance(request, Command):
+            self.leases.note(request, answer)
+
+    def note_failure(self, endpoint: str, error: UringError, generation: int) -> None:
+        """Do nothing, because the error comes from the engine, not from a member of etcd."""
 
     async def close(self) -> None:
         self._is_closed = True

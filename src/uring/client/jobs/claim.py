@@ -118,7 +118,8 @@ class Claim:
         runtime = self.session.runtime
         give_up_at = runtime.seconds() + session.ttl
         first = session.lease
-        while session.error is None:
+        generation = session.cluster.generation
+        while session.error is None and generation == session.cluster.generation:
             try:
                 return await session.writer.write(self.name, conditions, changes, once)
             except UringError as error:

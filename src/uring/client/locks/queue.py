@@ -166,8 +166,9 @@ class Place:
             self._gone()
             # After a backup restore or a disaster recovery, the key still exists, but under a
             # different lease.  Delete it explicitly, now that this holder knows that it has lost
-            # the lock.
-            await self._calls.txn(then=[delete_op(self.key)], repeatable=True)
+            # the lock.  In a new cluster, the key of that name may be another process's.
+            is_own = [] if lease.own_key is None else [compare(self.key, "value", lease.own_key[1])]
+            await self._calls.txn(is_own, [delete_op(self.key)], repeatable=True)
         return was_there
 
     async def _unlock(self) -> bool:

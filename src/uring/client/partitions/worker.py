@@ -24,6 +24,7 @@ from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.partitions import Keys
 from uring.errors import NotFound, UringError
 from uring.utils.runtime.base import Cancellable, Condition, Runtime
+from uring.utils.runtime.known_cluster import REPLACED
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -275,7 +276,7 @@ class Membership:
         return not self.has_ended and (self._keeps_on or self._lease.seconds_left > 0)
 
     def _lease_lost(self, reason: str) -> None:
-        if self._keeps_on and not self.has_ended:
+        if self._keeps_on and not self.has_ended and reason != REPLACED:
             self._runtime.log.warn(
                 "the work on {name} is still running although {reason}",
                 name=self._partitions,

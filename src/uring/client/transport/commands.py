@@ -17,6 +17,7 @@ JSON = {"Content-Type": "application/json"}
 _READS = frozenset({"Get", "Look", "List", "Lease", "Stamp"})
 _WEBSOCKET_ONLY = frozenset({"Lock", "Unlock"})
 _ACCEPTS = {"Stamp": NotFound.status, **dict.fromkeys(_WEBSOCKET_ONLY, NotSupported.status)}
+_REVISION_FIELDS = {"Txn": "revision", "List": "revision", "Look": "revision", "Lock": "token"}
 _LEASE_METHODS = {"KeepAlive": "POST", "Revoke": "DELETE", "Lease": "GET"}
 
 
@@ -85,6 +86,17 @@ class Command:
             headers = headers | JSON
         return Request(method, target, body, headers, self.repeatable)
 
+    def revision_in(self, answer: Answer) -> int:
+        """Return a revision that the cluster has reached according to ``answer``, or 0."""
+        found = answer.data
+        if self.name == "Put" and answer.rid is None:
+            found = _revision_of(answer.etag)
+        elif self.name in _REVISION_FIELDS and isinstance(found, dict):
+            found = found.get(_REVISION_FIELDS[self.name])
+        elif self.name != "Put":
+            return 0
+        return found if type(found) is int else 0
+
     def from_http(self, answer: Answer) -> Answer:
         """Convert a REST response's ``data`` to the form that a WebSocket reply would have."""
         name = self.name
@@ -93,9 +105,13 @@ class Command:
         if (name in ("Get", "Delete") and code == 200) or (name == "Cas" and code == 409):
             answer.data = field(data, "value")
         elif name == "Put" and code in (200, 201):
-            etag = answer.etag.removeprefix("W/").strip('"')
-            answer.data = int(etag) if etag.isdigit() else 0
+            answer.data = _revision_of(answer.etag)
         return answer
+
+
+def _revision_of(etag: str) -> int:
+    number = etag.removeprefix("W/").strip('"')
+    return int(number) if number.isdigit() else 0
 
 
 def headers_from(fields: dict[str, Any]) -> dict[str, str]:

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from uring.client.errors import TlsFailed, Unreachable
 from uring.client.transport.commands import Command
+from uring.client.transport.lease_ledger import LeaseLedger, depends_on_cluster
 from uring.client.transport.multiplexer import Channel
-from uring.client.transport.requests import Answer, Call, Subscriber, authorization
+from uring.client.transport.requests import Answer, Call, Subscriber
+from uring.client.transport.token_source import TokenSource
 from uring.errors import (
+    NotMember,
+    OtherCluster,
     OutcomeUnknown,
     Overloaded,
     StampExpired,
@@ -24,6 +28,7 @@ from uring.utils.runtime import endpoints as addresses
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.errors import most_informative, none_reachable
 from uring.utils.runtime.happy_eyeballs import DELAY_SECONDS
+from uring.utils.runtime.known_cluster import REPLACED, KnownCluster
 
 PAUSE_SECONDS = 0.05
 """The initial delay between rounds of trying all nodes.  It doubles with each round."""
@@ -81,7 +86,12 @@ class Transport(ABC):
     """
 
     def __init__(
-        self, runtime: Runtime, endpoints: Sequence[str], limits: Limits, token: str | None
+        self,
+        runtime: Runtime,
+        endpoints: Sequence[str],
+        limits: Limits,
+        token: TokenSource,
+        cluster: KnownCluster | None = None,
     ) -> None:
         self._runtime = runtime
         self.seconds = runtime.seconds
@@ -89,7 +99,11 @@ class Transport(ABC):
         """Called once when no node is available, before the client tries them all again."""
         self.endpoints = list(dict.fromkeys(map(addresses.endpoint, endpoints)))
         self.limits = limits
-        self._authorization = authorization(token)
+        self.cluster = cluster or KnownCluster(runtime, len(self.endpoints))
+        self.cluster.followers[self] = None
+        self.leases = LeaseLedger()
+        self._token = token
+        self._authorization = token.headers()
         self._current = 0
         self.moves = 0
         """The number of times that the transport has switched nodes."""
@@ -183,6 +197,27 @@ class Transport(ABC):
         if self.moves == moves:
             self.move_on()
 
+    def reload_token(self) -> None:
+        """Read the token's file again, and reconnect if it has another token."""
+        if (headers := self._token.headers()) != self._authorization:
+            self._authorization = headers
+            self.move_on()
+
+    def cluster_replaced(self) -> None:
+        self.leases.cluster_replaced()
+        self._stamp_until = float("-inf")
+
+    def note_failure(self, endpoint: str, error: UringError, generation: int) -> None:
+        """Record which cluster the error response of the node at ``endpoint`` came from."""
+        if isinstance(error, OtherCluster):
+            self.cluster.refused(endpoint, error, generation)
+        elif not isinstance(error, NotMember):
+            self.cluster.answered()
+
+    def warn_of_single_endpoint(self) -> None:
+        """Warn once if a lease depends on one node, although the cluster has several."""
+        return
+
     def idempotency_key(self) -> str:
         """Return a new idempotency key.  The keys increase, which lets nodes store them faster."""
         self._keys += 1
@@ -247,20 +282,29 @@ class Transport(ABC):
         pause = PAUSE_SECONDS
         is_in_doubt = False
         failures: dict[str, UringError] = {}
+        generation = self.cluster.generation
         while True:
             for _ in self.endpoints:
+                authorization = self._authorization
                 if not self._has_node(request):
                     refusals = await self._find_node(request, limits._replace(timeout=left))
                     left = began + limits.timeout - self.seconds()
                     if refusals:
-                        _raise_final(refusals, is_in_doubt)
+                        has_new_token = self._has_new_token(refusals.values(), authorization)
+                        if not has_new_token:
+                            _raise_final(refusals, is_in_doubt)
                         failures |= refusals
                         break
+                if self.cluster.generation and (
+                    refusal := self._refuse_outdated(request, generation, is_in_doubt)
+                ):
+                    return refusal
                 endpoint = self.endpoint
                 moves = self.moves
                 limit = max(PAUSE_SECONDS, min(self._attempt_seconds(limits), left))
                 answer, error = await self._attempt(request, endpoint, limit)
-                if error is None or not _may_try_elsewhere(request, error):
+                has_new_token = error is not None and self._has_new_token([error], authorization)
+                if error is None or not (has_new_token or _may_try_elsewhere(request, error)):
                     if answer is not None:
                         self.outage = None
                         self.has_reached_cluster = True
@@ -274,11 +318,36 @@ class Transport(ABC):
                 if left <= 0:
                     break
             self.outage = self.seconds(), _failure(failures, False)
-            if left <= PAUSE_SECONDS or not _is_worth_another_round(failures, limits, left):
+            may_go_on = has_new_token or _is_worth_another_round(failures, limits, left)
+            if left <= PAUSE_SECONDS or not may_go_on:
                 raise _failure(failures, is_in_doubt)
             await self._pause(min(pause, left / 2))
             left = began + limits.timeout - self.seconds()
             pause = min(2 * pause, PAUSE_SECONDS_MAX, limits.ttl / 12)
+
+    def _has_new_token(self, errors: Iterable[UringError], used: Mapping[str, str]) -> bool:
+        """Return whether a node rejected the token in ``used``, and its file has another one."""
+        if not any(isinstance(each, Unauthorized) for each in errors):
+            return False
+        self.reload_token()
+        return self._authorization != used
+
+    def _refuse_outdated(self, request: Call, generation: int, is_in_doubt: bool) -> Answer | None:
+        """Keep a request that belongs to a previous cluster from reaching the current one.
+
+        ``generation`` is that of the cluster when the call began.  Returns the reply to a command
+        for an old lease, raises UringError for other old requests, and otherwise returns None.
+        """
+        is_older = generation != self.cluster.generation
+        if isinstance(request, Command):
+            refusal = self.leases.refusal(request)
+            if refusal is not None and not (is_in_doubt and request.name in ("Put", "Txn")):
+                return refusal
+        if is_older and is_in_doubt:
+            raise OutcomeUnknown(f"{REPLACED}; the request may have taken effect in the old one")
+        if is_older and isinstance(request, Command) and depends_on_cluster(request):
+            raise OtherCluster(f"{REPLACED}, and the request refers to the old one")
+        return None
 
     async def _pause(self, seconds: float) -> None:
         on_wait, self.on_wait = self.on_wait, None
@@ -293,16 +362,32 @@ class Transport(ABC):
 
         The response is None if none arrived from the node.  The error is None on success.
         """
+        generation = self.cluster.generation
         try:
             answer = await self._deliver(request, endpoint, limit)
         except UringError as error:
             return None, error
+        if generation != self.cluster.generation and answer.code < 400:
+            return None, request.unanswered(REPLACED)
         if answer.code == request.accepts:
             return answer, None
         if answer.rid is None and not _is_from_node(request, answer):
             reason = f"{endpoint} did not respond like a uring node ({answer.exception()})"
             return None, request.unanswered(reason)
-        return answer, answer.exception() if answer.code >= 400 else None
+        if answer.code < 400:
+            self._note_success(request, answer)
+            return answer, None
+        failure = answer.exception()
+        if answer.rid is None and answer.code == Unavailable.status:
+            self.note_failure(endpoint, failure, generation)
+        return answer, failure
+
+    def _note_success(self, request: Call, answer: Answer) -> None:
+        if isinstance(request, Command):
+            self.leases.note(request, answer)
+            # A node of any cluster answers questions about itself, and those have no revision.
+            if (revision := request.revision_in(answer)) or answer.rid or answer.cluster:
+                self.cluster.answered(revision, answer.cluster)
 
 
 def _raise_final(refusals: Mapping[str, UringError], is_in_doubt: bool) -> None:
@@ -317,6 +402,8 @@ def _is_worth_another_round(
 ) -> bool:
     if all(isinstance(error, TlsFailed) for error in failures.values()):
         return False
+    if all(isinstance(error, OtherCluster) for error in failures.values()):
+        return True  # the client is about to switch to that cluster
     if limits.patience is not None:
         return limits.timeout - left < limits.patience
     is_down = all(isinstance(error, Unreachable) for error in failures.values())

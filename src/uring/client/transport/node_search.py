@@ -14,6 +14,7 @@ from uring.errors import TooManyFailures, Unauthorized, Unavailable, UringError
 from uring.utils.runtime.base import Runtime
 from uring.utils.runtime.errors import most_informative, unreachable
 from uring.utils.runtime.happy_eyeballs import hedge, race
+from uring.utils.runtime.known_cluster import REPLACED, KnownCluster
 from uring.utils.runtime.network import CONNECT_SECONDS, Network, Route
 
 _REFUSALS = (Unauthorized.status, TooManyFailures.status, Unavailable.status)
@@ -84,17 +85,23 @@ class Finder:
         self,
         runtime: Runtime,
         network: Network,
-        authorization: Mapping[str, str],
+        cluster: KnownCluster,
+        headers: Callable[[], Mapping[str, str]],
         on_change: Callable[[Node], None],
+        on_refusal: Callable[[str, UringError, int], None],
     ) -> None:
         self.connections: set[Connection] = set()
         """All connections that are still open."""
         self._opening: set[Connection] = set()
         self.fallbacks: dict[str, Fallback] = {}
+        self.addresses = 0
+        """About how many IP addresses the endpoints had in the last search."""
         self._runtime = runtime
         self._network = network
         self._on_change = on_change
-        self._headers = {**authorization, "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}
+        self._cluster = cluster
+        self._headers = headers
+        self._on_refusal = on_refusal
 
     def needs_rest(self, endpoint: str) -> bool:
         fallback = self.fallbacks.get(endpoint)
@@ -126,6 +133,7 @@ class Finder:
                 failed(endpoint, error)
                 raise
             addresses = len(plan.endpoints) * len(routes)
+            self.addresses = addresses
             has_choice = plan.is_replacement or addresses > 1
             attempts = [partial(at_address, endpoint, each, has_choice) for each in routes]
             delay = 2 * addresses * plan.delay  # try all other addresses before retrying this one
@@ -157,14 +165,19 @@ class Finder:
         endpoint = node.endpoint
         connection = Connection(self._runtime, endpoint, self.connections.discard, node.on_change)
         self._opening.add(connection)
+        generation = self._cluster.generation
+        headers = {**self._headers(), "Sec-WebSocket-Protocol": f"{STAMPED}, {UNSTAMPED}"}
         try:
-            await connection.socket.open(node.route, endpoint, self._headers, timeout)
+            await connection.socket.open(node.route, endpoint, headers, timeout)
         except NoWebSocket as error:
-            self._fall_back(endpoint, error, timeout)
+            self._fall_back(endpoint, error, timeout, generation)
             return None
         finally:
             self._opening.discard(connection)
         self.connections.add(connection)
+        if generation != self._cluster.generation:
+            connection.retire()
+            raise Unavailable(REPLACED)
         if connection.socket.subprotocol in (STAMPED, UNSTAMPED):
             self.fallbacks.pop(endpoint, None)
             # Newer nodes send pongs unprompted while they receive a large message.  Older nodes
@@ -175,7 +188,9 @@ class Finder:
         connection.retire()
         return None
 
-    def _fall_back(self, endpoint: str, error: NoWebSocket, timeout: float) -> None:
+    def _fall_back(
+        self, endpoint: str, error: NoWebSocket, timeout: float, generation: int
+    ) -> None:
         """Handle a failed WebSocket handshake by using REST for this endpoint for a while.
 
         Raises UringError if the node itself rejected the client, or if the handshake timed out.
@@ -184,7 +199,9 @@ class Finder:
         if answer is None:  # no response suggests a failed node, not a proxy, so retry soon
             seconds = 2 * timeout if error.is_silent else 1
         elif answer.code in _REFUSALS and isinstance(answer.data, dict) and "code" in answer.data:
-            raise answer.exception()
+            refusal = answer.exception()
+            self._on_refusal(endpoint, refusal, generation)
+            raise refusal
         else:
             # A status of 502 or above means that a proxy cannot reach a node at the moment.
             seconds = 1 if answer.code >= 502 else 60

@@ -18,16 +18,19 @@ from uring.client.transport.json_text import encode
 from uring.client.transport.node_search import Finder, Node, Plan
 from uring.client.transport.requests import Answer, Call, Request
 from uring.client.transport.rest_operations import Operation
+from uring.client.transport.token_source import TokenSource
 from uring.client.transport.websocket_connection import STAMPED, Connection
-from uring.client.transport.websocket_frames import WebSocket
-from uring.errors import NotSupported, Unavailable, UringError
+from uring.client.transport.websocket_frames import NoWebSocket, WebSocket
+from uring.errors import NotSupported, OtherCluster, Unavailable, UringError
 from uring.utils.runtime.base import Runtime, Task
 from uring.utils.runtime.errors import most_informative
 from uring.utils.runtime.happy_eyeballs import race
+from uring.utils.runtime.known_cluster import HEADER, MEMBERS_HEADER, REPLACED, KnownCluster
 from uring.utils.runtime.network import Http, Network
 
 COMMAND_BYTES_MAX = 2 * 2**20 - 64
 """The largest command sent over the WebSocket.  Nodes before 0.3.0 disconnect on larger ones."""
+NO_TOKEN = TokenSource()
 
 
 class _Search(NamedTuple):
@@ -48,21 +51,49 @@ class NodeTransport(Transport):
         network: Network,
         endpoints: Sequence[str],
         limits: Limits,
-        token: str | None = None,
+        token: TokenSource = NO_TOKEN,
         http: Http | None = None,
+        cluster: KnownCluster | None = None,
     ) -> None:
-        super().__init__(runtime, endpoints, limits, token)
+        super().__init__(runtime, endpoints, limits, token, cluster)
         self._network = network
         self._http = http
-        self._finder = Finder(runtime, network, self._authorization, self._liveness_changed)
+        self._finder = Finder(
+            runtime, network, self.cluster, self._headers, self._liveness_changed, self.note_failure
+        )
         self._node: Node | None = None
         self._searches: dict[bool, _Search] = {}
         """The latest searches for a node, keyed by whether they need a WebSocket.  The two kinds
         are separate because a node without a leader rejects WebSocket connections."""
-        self._new_spare = partial(NodeTransport, runtime, network, endpoints, limits, token)
+        self._new_spare = partial(
+            NodeTransport, runtime, network, endpoints, limits, token, cluster=self.cluster
+        )
         self._spare: NodeTransport | None = None
         """A second transport, which resends a lease renewal if the reply is late."""
         self._closes_when_idle = False
+        self._has_warned = False
+
+    def _headers(self) -> dict[str, str]:
+        return {**self._authorization, HEADER: str(self.cluster.expectation)}
+
+    def cluster_replaced(self) -> None:
+        super().cluster_replaced()
+        for connection in list(self._finder.connections):
+            connection.socket.abort(REPLACED)
+
+    def warn_of_single_endpoint(self) -> None:
+        connection = self._node and self._node.connection
+        if self._has_warned or len(self.endpoints) > 1 or not connection:
+            return
+        members = connection.socket.headers.get(MEMBERS_HEADER.lower(), "")
+        if members.isdecimal() and int(members) > 1 and self._finder.addresses == 1:
+            self._has_warned = True
+            self._runtime.log.warn(
+                "the cluster has {members} members, but this client knows only {endpoint}; unless "
+                "that is a load balancer, list all of them, or restarting that node can cost locks",
+                members=members,
+                endpoint=self.endpoint,
+            )
 
     def move_on(self) -> None:
         super().move_on()
@@ -95,18 +126,35 @@ class NodeTransport(Transport):
     async def fetch(
         self, path: str, write: Callable[[bytes], object], limit: float | None = None
     ) -> None:
+        self.reload_token()
         await self._require_node(False, self.limits.timeout)
         limit = limit or self.attempt_seconds
-        (await self._send(Request("GET", path), self.endpoint, limit, write)).expect(200)
+        endpoint = self.endpoint
+        generation = self.cluster.generation
+        answer = await self._send(Request("GET", path), endpoint, limit, write)
+        self._note_refusal(endpoint, answer, generation)
+        answer.expect(200)
 
     async def open_websocket(
         self, on_text: Callable[[bytes], None], on_close: Callable[[str], None], timeout: float
     ) -> WebSocket:
+        self.reload_token()
         node = await self._require_node(False, timeout)
         socket = WebSocket(self._runtime, on_text, on_close)
         route = self._network if node is None else node.route
-        await socket.open(route, self.endpoint, self._authorization, timeout)
+        endpoint = self.endpoint
+        generation = self.cluster.generation
+        try:
+            await socket.open(route, endpoint, self._headers(), timeout)
+        except NoWebSocket as error:
+            self._note_refusal(endpoint, error.answer, generation)
+            raise
+        self.cluster.answered(0, socket.headers.get(HEADER.lower(), ""))
         return socket
+
+    def _note_refusal(self, endpoint: str, answer: Answer | None, generation: int) -> None:
+        if answer is not None and isinstance(error := answer.exception(), OtherCluster):
+            self.cluster.refused(endpoint, error, generation)
 
     async def connection(self) -> Connection | None:
         node = await self._require_node(True, self.limits.timeout)
@@ -142,6 +190,7 @@ class NodeTransport(Transport):
     def _ask_spare(self, command: Call, limits: Limits) -> Awaitable[Answer]:
         spare = self._spare = self._spare or self._new_spare()
         spare._closes_when_idle = True
+        spare.leases = self.leases
         if spare.endpoint == self.endpoint and not spare._serves(True):
             spare.move_on()
         return spare.ask(command, limits._replace(attempt_timeout=self._short_attempt(limits.ttl)))
@@ -174,10 +223,10 @@ class NodeTransport(Transport):
         if request is None:
             return Answer(0, NotSupported.status, None)
         if self._http is not None:
-            return await rest.send(self._http, endpoint, request, self._authorization, limit, write)
+            return await rest.send(self._http, endpoint, request, self._headers(), limit, write)
         assert self._node is not None
         self._node.rest.closes_when_idle |= self._closes_when_idle
-        return await self._node.rest.send(request, self._authorization, limit, write)
+        return await self._node.rest.send(request, self._headers(), limit, write)
 
     # -- the choice of the node ------------------------------------------------------------------
 
@@ -258,6 +307,8 @@ class NodeTransport(Transport):
         if plan.is_replacement or node.endpoint != self.endpoint:
             self._current = self.endpoints.index(node.endpoint)
             self.moves += 1
+        if node.connection is not None:
+            self.cluster.answered(0, node.connection.socket.headers.get(HEADER.lower(), ""))
         self._replace(node)
 
     def _replace(self, node: Node | None) -> None:

@@ -30,7 +30,7 @@ class Status:
 class Answer(Status):
     """A node's response to a request.  ``rid`` is the WebSocket request ID, or None for HTTP."""
 
-    __slots__ = ("code", "data", "error", "etag", "is_repeated", "rid")
+    __slots__ = ("cluster", "code", "data", "error", "etag", "is_repeated", "rid")
 
     def __init__(
         self, rid: int | None, code: int, data: Any, error: Any = None, etag: str = ""
@@ -40,13 +40,17 @@ class Answer(Status):
         self.data = data
         self.error = error
         self.etag = etag
+        self.cluster = ""
+        """The cluster's ID, if an HTTP response has it."""
         self.is_repeated = False
         """Whether an earlier attempt, whose response was lost, may have taken effect."""
 
     @classmethod
-    def of(cls, code: int, body: bytes, etag: str = "") -> Self:
+    def of(cls, code: int, body: bytes, etag: str = "", cluster: str = "") -> Self:
         data = json_or_text(body)
-        return cls(None, code, data, data, etag)
+        answer = cls(None, code, data, data, etag)
+        answer.cluster = cluster
+        return answer
 
 
 class Call(Protocol):

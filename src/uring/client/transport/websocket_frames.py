@@ -109,6 +109,8 @@ class WebSocket:
         self.pings_within_messages = False
         self.subprotocol = ""
         """The subprotocol that the server has accepted."""
+        self.headers: Mapping[str, str] = {}
+        """The headers of the server's handshake, with names in lower case."""
         self.is_open = False
         self.is_connected = False
         self.was_reached = False
@@ -205,6 +207,7 @@ class WebSocket:
         proof = b64encode(sha1(key + _GUID, usedforsecurity=False).digest()).decode()
         if status == 101 and headers.get("sec-websocket-accept") == proof and self.is_connected:
             self.subprotocol = headers.get("sec-websocket-protocol", "")
+            self.headers = headers
             self.is_open = True
             self._in_handshake = False
             self._buffer = bytearray(rest)

@@ -16,6 +16,7 @@ from uring.client.watches.sources import open_watch
 from uring.client.watches.subscription import Subscription
 from uring.errors import Forbidden, InternalError, Unauthorized, Unavailable, UringError
 from uring.utils.runtime.base import Condition, Task
+from uring.utils.runtime.known_cluster import KnownCluster
 
 if TYPE_CHECKING:
     from uring.client.context import Context
@@ -83,8 +84,9 @@ class Change:
 class Snapshot:
     """A part of the complete state that a watch reports, such as all keys under its prefix.
 
-    A watch sends a snapshot if you ask for one, or if the cluster has already discarded the changes
-    that the watch would report next.  A large snapshot arrives in several parts.
+    A watch sends a snapshot if you ask for one, if the cluster has already discarded the changes
+    that the watch would report next, or if the cluster was replaced.  A large snapshot arrives in
+    several parts.
 
     :ivar revision: The revision at which the state was read.
     :ivar items: The entries in this part, as the node sent them.
@@ -142,6 +144,9 @@ class Watch(Subscription[News]):
     """The number of subscriptions that nodes have accepted so far."""
     _rejection: UringError | None = field(default=None, init=False)
     """The error, such as Unauthorized or InternalError, that ended the current subscription."""
+    _cluster: KnownCluster = field(init=False)
+    _generation: int = field(default=0, init=False)
+    """The generation of the cluster to which ``_next`` refers."""
 
     def __attrs_post_init__(self) -> None:
         self._next = self.next
@@ -203,6 +208,9 @@ class Watch(Subscription[News]):
         if isinstance(self._end, StopAsyncIteration):
             self._end = None
             self._context.state.resources[self] = None
+            if self._running is None or self._cluster is not self._context.transport.cluster:
+                self._cluster = self._context.transport.cluster
+                self._generation = self._cluster.generation
             self._running = self._context.runtime.start(self._run())
 
     async def close(self) -> None:
@@ -253,6 +261,7 @@ class Watch(Subscription[News]):
                 rejected_for = 0.0
             pause = min(2 * pause, PAUSE_SECONDS_MAX)
             if self._rejection is not None:
+                transport.reload_token()
                 if rejected_for >= REJECTED_SECONDS:
                     raise self._rejection
                 rejected_for += pause
@@ -263,6 +272,8 @@ class Watch(Subscription[News]):
 
     async def _subscribe(self) -> None:
         """Subscribe on the current node, and wait until that subscription ends."""
+        if self._is_outdated:
+            self._start_over()
         fields: dict[str, Any] = {"channel": self.channel, "progress": PROGRESS_SECONDS}
         if self.prefix:
             fields["prefix"] = self.prefix
@@ -276,6 +287,8 @@ class Watch(Subscription[News]):
         self._feed.can_move = self.channel != "uring"
         seconds = self._context.runtime.seconds
         await open_watch(self._context, fields, self._feed)
+        if self._is_outdated:
+            self._feed.close()
         if self._context.etcd is None:
             await self._state_changed.until(lambda: not self._feed.is_open)
         self._heard_at = seconds()
@@ -285,14 +298,31 @@ class Watch(Subscription[News]):
             await self._state_changed.wait(left)
         self._feed.close()
 
+    @property
+    def _is_outdated(self) -> bool:
+        return self._generation != self._cluster.generation
+
+    def _start_over(self) -> None:
+        """Ask for a snapshot, because the previous cluster's revisions mean nothing here."""
+        self._generation = self._cluster.generation
+        self._snapshot = self.channel != "uring"
+        self._next = None
+        self._received_of_next = 0
+
     def _received(self, message: dict[str, Any]) -> None:
+        if self._is_outdated:
+            self._feed.end()
+            return
         self._heard_at = self._context.runtime.seconds()
         match message:
             case {"Msg": body}:
+                self._cluster.answered(body.get("revision", 0))
                 self._add_change(body.get("revision", 0), body["msg"], "more" in body)
             case {"Snapshot": body}:
+                self._cluster.answered(body["revision"])
                 self._add_piece(body)
             case {"Progress": {"revision": revision}}:
+                self._cluster.answered(revision)
                 if self.channel != "uring":
                     if revision >= (self._next or 0):  # ignore progress from a lagging node
                         self._next = revision + 1
@@ -300,6 +330,7 @@ class Watch(Subscription[News]):
                         self._repeated = 0
                     self._advance()
             case {"Subscribed": body}:
+                self._cluster.answered(body.get("revision", 0))
                 self._subscribed = True
                 self._subscriptions += 1
                 if self._next is None and not self._snapshot and self.channel != "uring":

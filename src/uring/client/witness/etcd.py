@@ -27,6 +27,8 @@ _END_STREAM = 1
 _ACK = 1
 _END_HEADERS = 4
 _HEADER, _TERM, _TOKEN, _TTL, _GRANTED_TTL = 1, 4, 2, 3, 4
+_CLUSTER_ID = 1
+_REVISION = 3
 """The protobuf field numbers in etcd's responses."""
 _KEEP_ALIVE = "Lease/LeaseKeepAlive"
 
@@ -36,9 +38,11 @@ class EtcdLease:
 
     ``order`` holds the settings sent by the worker process.  Its ``key`` field names a key that the
     etcd user may read, and its ``login`` field has the credentials if etcd requires them.
+    ``cluster`` has the ID of the lease's cluster, and a revision that it has reached.
     """
 
-    def __init__(self, lease: int, order: dict[str, Any]) -> None:
+    def __init__(self, lease: int, order: dict[str, Any], cluster: list[Any] | None = None) -> None:
+        self._cluster = cluster
         self._id = b"\x08" + _number(lease)
         # A Range request with ``count_only`` set, so that no value is fetched.
         self._range = _text(1, bytes.fromhex(order["key"])) + b"\x48\x01"
@@ -61,7 +65,8 @@ class EtcdLease:
             self._token = found.get(_TOKEN, b"") if found else b""  # authentication may be off
         status = 0
         try:
-            status = self._renew(call) if method == "POST" else self._revoke(call)
+            if self._is_own_cluster(call):
+                status = self._renew(call) if method == "POST" else self._revoke(call)
         finally:
             if not status and self._login:
                 self._token = None  # the token may have expired, so log in again next time
@@ -70,6 +75,15 @@ class EtcdLease:
     def _credentials(self) -> bytes:
         name, password, file = self._login
         return _text(1, name.encode()) + _text(2, _read(file) if file else password.encode())
+
+    def _is_own_cluster(self, call: Any) -> bool:
+        """Return False unless a linearizable read shows that etcd was not replaced or restored."""
+        if not self._cluster:
+            return True
+        expected, revision = self._cluster
+        header = _fields((call("KV/Range", self._range) or {}).get(_HEADER, b""))
+        is_same = expected in ("", f"{header.get(_CLUSTER_ID, 0):016x}")
+        return is_same and header.get(_REVISION, -1) >= revision
 
     def _renew(self, call: Any) -> int:
         """Renew the lease, and confirm the renewal with a linearizable read in the same term.

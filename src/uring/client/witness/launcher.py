@@ -15,10 +15,11 @@ from typing import IO, Any
 import msgspec
 from attrs import define, field
 
-from uring.client.transport.requests import authorization
+from uring.client.transport.token_source import TokenSource
 from uring.client.witness import program as witness_program
 from uring.client.witness.program import MEMORY_BYTES, RELEASED, VARIABLE, WAKE, receive
 from uring.utils.runtime.base import Runtime
+from uring.utils.runtime.known_cluster import HEADER, KnownCluster
 from uring.utils.runtime.monkey_patching import has_gevent_without_threads
 
 
@@ -77,12 +78,14 @@ class Witness:
     _endpoints: Callable[[], list[str]]
     """Returns the nodes' endpoints, in the order in which to try them."""
     _ca: str | None
-    _token: str | None
+    _token: TokenSource
     _etcd: dict[str, Any] | None = None
     """The settings for :class:`uring.client.witness.etcd.EtcdLease`, or None if etcd is
     not used."""
     _certificate: tuple[str, str] | None = None
     """The paths of the client certificate and its private key."""
+    _cluster: KnownCluster | None = None
+    """The cluster that the leases belong to.  The witness leaves any other cluster alone."""
     _control: socket.socket | None = field(default=None, init=False)
     _process: subprocess.Popen[bytes] | None = field(default=None, init=False)
     _has_failed: bool = field(default=False, init=False)
@@ -103,10 +106,13 @@ class Witness:
 
         The keyword arguments are passed to :class:`uring.client.witness.program.LeaseWatcher`.
         """
+        expected = self._cluster and self._cluster.expectation
         order |= {
             "pid": os.getpid(),
             "endpoints": self._endpoints(),
-            "headers": authorization(self._token),
+            "headers": self._token.headers() | ({HEADER: str(expected)} if expected else {}),
+            "token_file": self._token.file,
+            "cluster": expected,
             "ca": self._ca,
             "is_etcd": self._etcd is not None,  # needed by a version 0.2 witness
             "etcd": self._etcd,

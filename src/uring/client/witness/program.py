@@ -62,6 +62,7 @@ _DELAY_SECONDS = 0.25
 """How long to wait for a response before also trying the next address (RFC 8305)."""
 _ANSWER_SECONDS = 5.0
 _FINAL = (200, 204, 404)
+_UNAUTHORIZED = 401
 _POLL_SECONDS_MAX = 3600.0
 """The longest timeout passed to poll(), which rejects timeouts of more than 24 days."""
 _SECURE = "https://"
@@ -152,8 +153,9 @@ class LeaseWatcher(Thread):
         self.silent_for: float = order["silent_for"] or float("inf")
         self.kills_stuck: bool = order["on_stuck"] == "kill"
         self.endpoints: list[str] = order["endpoints"]
-        self._etcd = _etcd_lease(self.lease, order["etcd"]) if order.get("etcd") else None
-        self._headers = "".join(f"{name}: {value}\r\n" for name, value in order["headers"].items())
+        self._etcd = _etcd_lease(self.lease, order) if order.get("etcd") else None
+        self._headers: dict[str, str] = order["headers"]
+        self._token_file: str | None = order.get("token_file")
         self._pid: int = order["pid"]
         self._tls_files = order["ca"], order["certificate"]
         if _SECURE in "".join(self.endpoints):
@@ -334,8 +336,9 @@ class LeaseWatcher(Thread):
         """Send the request to one ``getaddrinfo`` result.  Return the status, or 0 on failure."""
         name = endpoint.removeprefix(_SECURE)
         connect = partial(self._connect, endpoint, address)
+        headers = "".join(f"{field}: {value}\r\n" for field, value in self._headers.items())
         request = (
-            f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {name}\r\n{self._headers}"
+            f"{method} /lease/{self.lease} HTTP/1.1\r\nHost: {name}\r\n{headers}"
             "Content-Length: 0\r\nConnection: close\r\n\r\n"
         )
         try:
@@ -343,7 +346,10 @@ class LeaseWatcher(Thread):
                 return int(self._etcd.ask(method, connect, name))
             with connect() as connection, connection.makefile("rb") as answer:
                 connection.sendall(request.encode())
-                return int(answer.readline(100).split()[1])
+                status = int(answer.readline(100).split()[1])
+            if status == _UNAUTHORIZED and self._token_file:
+                self._headers = self._headers | _authorization(self._token_file)
+            return status
         except (OSError, ValueError, IndexError):
             return 0
 
@@ -369,7 +375,16 @@ def _etcd_lease(lease: int, order: dict[str, Any]) -> Any:
     _find_package()
     from uring.client.witness.etcd import EtcdLease
 
-    return EtcdLease(lease, order)
+    return EtcdLease(lease, order["etcd"], order.get("cluster"))
+
+
+def _authorization(file: str) -> dict[str, str]:
+    """Return the header for the token that ``file`` has now, or raise ValueError."""
+    _find_package()
+    from uring.utils.inputs.token_files import read_token
+
+    token = read_token(file, file)
+    return {"Authorization": f"Bearer {token}"} if token.isprintable() else {}
 
 
 def _tls_context(ca: str | None, certificate: list[str] | None) -> Any:

@@ -6,17 +6,22 @@ from collections.abc import Callable
 from copy import copy
 from functools import partial
 from typing import Any
+from weakref import WeakSet
 
 from uring.core.etcd_protocol import messages as m
 from uring.core.etcd_protocol.encoding import DecodingError, Message, decode, encode
-from uring.errors import OutcomeUnknown, Unavailable, UringError
+from uring.core.keyspace.commands import Range
+from uring.core.keyspace.keys import AUTH
+from uring.errors import OtherCluster, OutcomeUnknown, Unavailable, UringError
 from uring.etcd_engine.address import EtcdAddress
 from uring.etcd_engine.grpc import errors
 from uring.etcd_engine.grpc.connection import Call, Connection, Dialer
 from uring.etcd_engine.grpc.errors import CallFailed, Kind, LoginFailed, Refusal
-from uring.etcd_engine.grpc.methods import AUTHENTICATE, Method, R
+from uring.etcd_engine.grpc.methods import AUTHENTICATE, RANGE, Method, R
+from uring.etcd_engine.translation import Translation
 from uring.utils.runtime.base import Runtime, Task, resolve
 from uring.utils.runtime.errors import TlsFailed, Unreachable, etcd_unreachable, is_about_etcd
+from uring.utils.runtime.known_cluster import REPLACED, KnownCluster
 from uring.utils.runtime.network import Network
 
 TIMEOUT_SECONDS = 5.0
@@ -52,8 +57,14 @@ class Channel:
         network: Network,
         timeout: float = TIMEOUT_SECONDS,
         wait_for_ready: bool = True,
+        cluster: KnownCluster | None = None,
     ) -> None:
         self.endpoints = list(dict.fromkeys(address.endpoints))
+        self.cluster = cluster or KnownCluster(runtime, len(self.endpoints))
+        self.cluster.followers[self] = None
+        self._verified: WeakSet[Connection] = WeakSet()
+        """The connections that are known to lead to :attr:`cluster`."""
+        self._probe = encode(Translation(address.prefix).range(Range(AUTH), False))
         self.dialer = Dialer(network, address.ca, address.certificate)
         self._runtime = runtime
         self._login = address.login
@@ -89,6 +100,9 @@ class Channel:
             reasons.append(str(error) if is_known else f"{endpoint} (no answer)")
         return etcd_unreachable(", ".join(reasons))
 
+    def cluster_replaced(self) -> None:
+        self._verified.clear()
+
     async def close(self) -> None:
         """Close all connections, failing the calls in flight."""
         self._is_closed = True
@@ -121,6 +135,9 @@ class Channel:
         repeatable = repeatable or method.is_read
         is_in_doubt = False
         failures: dict[str, Exception] = {}
+        # A stale read must work without a leader, and so cannot wait for the proof.
+        needs_proof = method is not AUTHENTICATE and not getattr(request, "serializable", False)
+        generation = self.cluster.generation if needs_proof else None
         while True:
             for _ in self.endpoints:
                 endpoint = self.endpoint
@@ -128,7 +145,9 @@ class Channel:
                 began = seconds()
                 limit = max(PAUSE_SECONDS, min(attempt_seconds, deadline - began))
                 try:
-                    return await self._attempt(endpoint, method, data, limit, repeatable)
+                    return await self._attempt(
+                        endpoint, method, data, limit, repeatable, generation
+                    )
                 except CallFailed as failure:
                     if failure.kind is Kind.REFUSED:
                         raise Refusal(str(failure), is_in_doubt) from None
@@ -136,7 +155,8 @@ class Channel:
                     failures[endpoint] = failure
                 except Unreachable as failure:
                     failures[endpoint] = failure
-                # The login has failed, or the channel is closed, so do not try another member.
+                # The login has failed, the channel is closed, or the cluster was replaced, so do
+                # not try another member.
                 except Unavailable as failure:
                     raise _in_doubt(failure) if is_in_doubt else failure from None
                 if moves == self._moves:
@@ -175,6 +195,10 @@ class Channel:
         token = await self._valid_token(ATTEMPT_SECONDS)
         endpoint = self.endpoint
         connection = await self._connect(endpoint, ATTEMPT_SECONDS)
+        if failure := await self._verify(connection, endpoint, token, ATTEMPT_SECONDS):
+            if failure.kind is Kind.NEEDS_LOGIN:
+                self._forget_token(token)
+            raise Unavailable(f"{endpoint} ({failure})")
         if endpoint != self.endpoint:
             raise Unavailable(f"{endpoint} is not used any more")
         connection.start(call, method.name, token, encode(request), is_last=False)
@@ -198,10 +222,17 @@ class Channel:
             connection.interrupt("another call has failed there")
 
     async def _attempt(
-        self, endpoint: str, method: Method[R], data: bytes, limit: float, can_move: bool
+        self,
+        endpoint: str,
+        method: Method[R],
+        data: bytes,
+        limit: float,
+        can_move: bool,
+        generation: int | None = None,
     ) -> R:
         """Call one member, logging in again if needed.
 
+        If ``generation`` is given, the call is sent only to that generation of the cluster.
         Raise CallFailed if the call fails, and Unavailable if connecting or logging in fails.
         """
         for _ in range(LOGINS_MAX):
@@ -209,11 +240,21 @@ class Channel:
             if token is None:
                 token = await self._valid_token(self._timeout)
             connection = self._usable(endpoint) or await self._connect(endpoint, limit)
-            messages, failure = await self._exchange(
-                connection, method, token, data, limit, can_move
-            )
+            failure = None
+            if generation is not None:
+                failure = await self._verify(connection, endpoint, token, limit)
+                if generation != self.cluster.generation:
+                    raise Unavailable(REPLACED)
             if failure is None:
-                return _response(method, messages)
+                known = self.cluster.revision
+                messages, failure = await self._exchange(
+                    connection, method, token, data, limit, can_move
+                )
+            if failure is None:
+                response = _response(method, messages)
+                if generation == self.cluster.generation and response.header is not None:
+                    self._note(connection, response.header, known)
+                return response
             # Without an auth token, etcd takes the user from the client certificate's Common Name.
             # If that user is denied permission, log in and try again.
             is_anonymous = self._login is not None and not token and method is not AUTHENTICATE
@@ -224,6 +265,48 @@ class Channel:
                 raise LoginFailed(f"etcd requires a login ({failure}); {_HOW_TO_LOG_IN}")
             self._forget_token(token)
         raise CallFailed(f"it does not accept a new token ({failure})", Kind.NOT_STARTED)
+
+    async def _verify(
+        self, connection: Connection, endpoint: str, token: str, limit: float
+    ) -> CallFailed | None:
+        """Return why ``connection`` may lead to another cluster, or None if it does not."""
+        cluster = self.cluster
+        expected = cluster.expectation
+        generation = cluster.generation
+        if connection in self._verified or not expected.revision:
+            return None
+        messages, failure = await self._exchange(connection, RANGE, token, self._probe, limit, True)
+        try:
+            if failure is not None:
+                raise failure
+            header = _response(RANGE, messages).header
+            assert header is not None
+            expected.require_id(_id_in(header))
+            expected.require_revision(header.revision)
+        except CallFailed as problem:
+            if errors.NO_LEADER in str(problem):
+                cluster.answered()
+            is_in_doubt = problem.kind is Kind.IN_DOUBT  # but the call itself was not sent
+            return CallFailed(str(problem), Kind.NOT_STARTED) if is_in_doubt else problem
+        except OtherCluster as proof:
+            cluster.refused(endpoint, proof, generation)
+            return CallFailed(str(proof), Kind.NOT_STARTED)
+        if generation == cluster.generation:
+            self._note(connection, header, 0)
+        return None
+
+    def _note(self, connection: Connection, header: m.ResponseHeader, known: int) -> None:
+        """Record a response to a request that was sent when the revision ``known`` had been seen.
+
+        A connection to a proxy outlives the cluster behind it, so any doubt causes another check.
+        """
+        if not header.cluster_id:  # a proxy's own response
+            return
+        if self.cluster.id in ("", _id_in(header)) and header.revision >= known:
+            self._verified.add(connection)
+            self.cluster.answered(header.revision, _id_in(header))
+        else:
+            self._verified.discard(connection)
 
     async def _exchange(
         self,
@@ -339,6 +422,10 @@ def _response(method: Method[R], messages: list[bytes]) -> R:
     if response is None or (response.header is None and method.has_header):
         raise CallFailed("it does not respond like etcd", Kind.IN_DOUBT)
     return response
+
+
+def _id_in(header: m.ResponseHeader) -> str:
+    return f"{header.cluster_id:016x}"
 
 
 def _in_doubt(problem: object) -> OutcomeUnknown:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from autobahn.twisted.resource import WebSocketResource
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 from twisted.logger import Logger
@@ -25,6 +26,7 @@ from uring.server.api.authentication import (
     certificate_name,
     is_about_the_node,
 )
+from uring.server.api.expected_cluster import cluster_id, expectation_of, require_revision
 from uring.server.api.http.connection import UringChannel
 from uring.server.api.http.refused_connections import OverflowFactory
 from uring.server.api.http.request import UringRequest
@@ -33,6 +35,7 @@ from uring.server.api.rest.resource import Rest
 from uring.server.api.rest.single_key import PREFIXES, Keys
 from uring.server.api.websocket.protocol import SessionFactory
 from uring.utils.reactor.fair_share import FairShare
+from uring.utils.runtime.known_cluster import HEADER
 
 SWEEP_SECONDS = 1.0
 
@@ -63,6 +66,11 @@ class Root(Resource):
         if request.channel.refusal is not None and request.path not in PROBES:
             request.answer(replies.refused(request.channel.refusal))
             return NOT_DONE_YET
+        try:
+            expected = expectation_of(request, engine)
+        except UringError as error:
+            request.answer(replies.refused(error))
+            return NOT_DONE_YET
         if not request.has_waited and (
             self._authenticator.is_unknown(request)
             if engine.is_current()
@@ -75,6 +83,15 @@ class Root(Resource):
         except UringError as error:
             request.answer(replies.refused(error))
             return NOT_DONE_YET
+        is_stranger = engine.access.required and routes is self._authenticator.anonymous
+        if expected is not None and not is_stranger:
+            if not request.is_checked and engine.position().revision < expected.revision:
+                checking = Deferred.fromCoroutine(require_revision(engine, expected))
+                checking.addBoth(self._checked, request)
+                return NOT_DONE_YET
+            if not expected.id:
+                request.setHeader(HEADER, cluster_id(engine))
+            request.is_checked = True
         if request.path.startswith(PREFIXES):
             return routes.keys.render(request)
         if request.path == b"/uring":
@@ -92,6 +109,14 @@ class Root(Resource):
         request.postpath = request.path.split(b"/")[1:]
         request.prepath = []
         return routes.rest.render(request)
+
+    def _checked(self, failure: Any, request: Any) -> None:
+        """Resume a request whose client has seen a revision that this node did not have."""
+        if failure is None:
+            request.is_checked = True
+            self._caught_up(None, request)
+        else:
+            request.answer(replies.refused(failure.value))
 
     def _caught_up(self, result: Any, request: Any) -> None:
         """Resume a request that waited for the node to catch up and learn the latest tokens."""

@@ -9,6 +9,7 @@ import h11
 from uring.utils.runtime.base import Condition, Runtime
 from uring.utils.runtime.endpoints import SECURE
 from uring.utils.runtime.errors import refused_certificate
+from uring.utils.runtime.known_cluster import HEADER
 from uring.utils.runtime.network import (
     CONNECT_SECONDS,
     READ_SECONDS,
@@ -154,7 +155,7 @@ class HttpClient:
         write: Callable[[bytes], object] | None,
     ) -> Response:
         status = 0
-        etag = b""
+        headers: dict[bytes, bytes] = {}
         pieces: list[bytes] = []
         while True:
             event = connection.http.next_event()
@@ -171,11 +172,13 @@ class HttpClient:
                     raise _Late
             elif isinstance(event, h11.Response):
                 status = event.status_code
-                etag = dict(event.headers).get(b"etag", b"")
+                headers = dict(event.headers)
             elif isinstance(event, h11.Data):
                 (write if write and status == 200 else pieces.append)(bytes(event.data))
             elif isinstance(event, h11.EndOfMessage):
-                return Response(status, b"".join(pieces), etag.decode("latin-1"))
+                etag = headers.get(b"etag", b"").decode("latin-1")
+                cluster = headers.get(HEADER.lower().encode(), b"").decode("latin-1")
+                return Response(status, b"".join(pieces), etag, cluster)
             elif not isinstance(event, h11.InformationalResponse):
                 raise h11.RemoteProtocolError("it was closed")
 

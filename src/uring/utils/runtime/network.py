@@ -53,6 +53,8 @@ class Response(NamedTuple):
     status: int
     body: bytes
     etag: str
+    cluster: str = ""
+    """The ID of the cluster that has responded, if the request asked for it."""
 
 
 class NoResponse(Exception):

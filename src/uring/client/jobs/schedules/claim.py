@@ -63,7 +63,8 @@ class ScheduleClaim:
 
     async def write(self, changes: Operations) -> None:
         """Apply ``changes``, provided that this process still holds the claim."""
-        await self._claim.retry_txn(self._is_own, changes, self.lease, once=True)
+        if not self.lease.is_outdated:
+            await self._claim.retry_txn(self._is_own, changes, self.lease, once=True)
 
     async def release(
         self,
@@ -78,6 +79,8 @@ class ScheduleClaim:
         ``also`` receives the stored state's Item, and returns further operations for the same
         transaction.
         """
+        if self.lease.is_outdated:
+            return  # in a new cluster, another claim can have the same token
         key = STATE + self.name
         own = self.state
         is_superseded = False

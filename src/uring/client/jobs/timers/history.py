@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
     """Store the set's ``keep`` option, unless this client has already stored the same value."""
     known = context.state.shared(SetOptions)
-    if keep is not None and known.get(keys.options) != (options := SetOptions(keep)):
+    place = keys.options, context.transport.cluster.generation
+    if keep is not None and known.get(place) != (options := SetOptions(keep)):
         key = keys.options
         value = options.encode()
         try:
@@ -33,7 +34,7 @@ async def store_keep(context: Context, keys: Keys, keep: int | None) -> None:
             if not keep:
                 await context.calls.txn(then=[delete_op(key)])
             return
-        known[keys.options] = options
+        known[place] = options
 
 
 async def read_history(calls: KeyCalls, keys: Keys, name: str, now: int) -> list[PastRun]:

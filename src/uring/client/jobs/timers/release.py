@@ -59,6 +59,7 @@ class Release(Step):
         self._timer = timer
         self._history = history
         self._has_space = True
+        self._generation = state.session.cluster.generation
         # Do not delay the release of a timer that has a concurrency key, because another timer may
         # be waiting for its slot.
         self.can_wait = info.concurrency_key is None
@@ -69,6 +70,8 @@ class Release(Step):
 
     def plan(self) -> bool:
         state = self._state
+        if self._generation != state.session.cluster.generation:
+            return False  # in a new cluster, another claim can have the same token
         keys = state.keys
         name = self.name
         self.conditions = [*self._is_own, _is_unchanged(keys.timer + name, self._timer)]

@@ -270,14 +270,21 @@ class TimerWorker(JobSession):
     # -- the session -----------------------------------------------------------------------------
 
     async def _follow_options(self, keep: int | None) -> None:
-        while not await self.tried(store_keep(self._context, self._layout, keep)):
-            pass
+        generation = await self._store_keep(keep)
         async with FollowedKeys(self._context, self._layout.options) as changes:
             async for keys, _ in changes:
+                if generation != self.cluster.generation:
+                    generation = await self._store_keep(keep)
                 self._shared.keep = keep_of(keys.get(self._layout.options))
                 self._cleanup.request()
                 self._orphans.request()
                 self._note_news()
+
+    async def _store_keep(self, keep: int | None) -> int:
+        """Store the option, and return the generation of the cluster that has it."""
+        while not await self.tried(store_keep(self._context, self._layout, keep)):
+            pass
+        return self.cluster.generation
 
     def _value(self) -> str:
         limits = self._limits

@@ -69,6 +69,8 @@ class UringRequest(Request):
     """The request's Origin header if --allow-origin lists it, or else None."""
     has_waited = False
     """Whether the request has already waited for the node to catch up with the cluster."""
+    is_checked = False
+    """Whether the request names the cluster that it expects, and this is that cluster."""
     _held = 0
 
     def gotLength(self, length: int | None) -> None:
@@ -143,7 +145,8 @@ class UringRequest(Request):
         channel = self.channel
         if channel is None:
             return
-        if channel.persistent and self.method != b"HEAD" and self.allowed_origin is None:
+        has_own_headers = self.allowed_origin is not None or self.is_checked
+        if channel.persistent and self.method != b"HEAD" and not has_own_headers:
             self.startedWriting = 1
             self.code = response.code
             channel.send(response)

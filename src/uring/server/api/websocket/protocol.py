@@ -15,13 +15,15 @@ from uring.request_handlers import replies
 from uring.request_handlers.authorization import Guard
 from uring.request_handlers.client_limits import Limits
 from uring.request_handlers.websocket.session import Session
-from uring.server.api.authentication import Authenticator
+from uring.server.api.authentication import Authenticator, certificate_name
+from uring.server.api.expected_cluster import handshake_headers
 from uring.server.api.http.connection import ABORT_SECONDS
 from uring.server.api.websocket.fast_frames import parse_text_frames, text_frames
 from uring.server.api.websocket.large_replies import LargeReplies
 from uring.utils.reactor.fair_share import FairShare
 from uring.utils.reactor.sockets import write_now
 from uring.utils.reactor.websocket_protocol import ExtensibleProtocol
+from uring.utils.runtime.known_cluster import HEADER
 
 _log = Logger(namespace="uring.websocket")
 
@@ -78,8 +80,16 @@ class SessionProtocol(ExtensibleProtocol):
     _ponging: Any = None
     """The timer for the next unsolicited pong, set while the session is too busy to read."""
 
-    def onConnect(self, request: Any) -> str | None:
-        return next((each for each in SUBPROTOCOLS if each in request.protocols), None)
+    def onConnect(self, request: Any) -> tuple[str | None, dict[str, str]]:
+        subprotocol = next((each for each in SUBPROTOCOLS if each in request.protocols), None)
+        engine = self.factory.authenticator.engine
+        # Without a token, a client can open a WebSocket, but must learn nothing about the cluster.
+        has_certificate = certificate_name(self.transport) is not None
+        may_know = (
+            "authorization" in request.headers or has_certificate or not engine.access.required
+        )
+        is_asked = HEADER.lower() in request.headers
+        return subprotocol, handshake_headers(engine) if is_asked and may_know else {}
 
     def onOpen(self) -> None:
         factory = self.factory
@@ -435,6 +445,11 @@ class SessionFactory(WebSocketServerFactory):  # type: ignore[misc]
             except Exception:
                 _log.failure("failed to send replies")
                 protocol.transport.abortConnection()
+
+    def cluster_replaced(self) -> None:
+        """Make the clients of a gateway connect again, so that they notice the new etcd cluster."""
+        for protocol in list(self.open):
+            protocol.dropConnection(abort=True)
 
     def close_all(self) -> None:
         """Send a close frame to every client, because the node is stopping."""

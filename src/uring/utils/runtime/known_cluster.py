@@ -1,0 +1,105 @@
+"""Remembers which cluster a process uses, and decides when another one has replaced it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, Protocol
+from weakref import WeakKeyDictionary
+
+from uring.errors import OtherCluster, UringError
+from uring.utils.runtime.base import Runtime
+
+HEADER = "Uring-Cluster"
+"""In a request, the :class:`Expectation`.  In the response, the ID of the node's cluster."""
+MEMBERS_HEADER = "Uring-Members"
+"""In the response to a WebSocket handshake, the number of the cluster's members."""
+CONFIRM_SECONDS = 1.0
+"""How long the refusals must go on.  Even one endpoint can lead to several servers."""
+ABSENCE_SECONDS = 8.0
+"""How long the known cluster may be silent while only some endpoints lead to another cluster."""
+GAP_SECONDS = 15.0
+"""After a longer time without a refusal, the process may simply not have tried to connect."""
+REPLACED = "the cluster was replaced"
+
+
+class Expectation(NamedTuple):
+    """A cluster's ID, or "" if it is unknown, and a revision that the cluster has reached."""
+
+    id: str
+    revision: int
+
+    def __str__(self) -> str:
+        return f"{self.id}:{self.revision}"
+
+    def require_id(self, found: str) -> None:
+        if self.id not in ("", found):
+            raise OtherCluster(f"the server belongs to another cluster than {self.id}")
+
+    def require_revision(self, found: int) -> None:
+        """``found`` must come from a linearizable read, because any follower can lag."""
+        if found < self.revision:
+            raise OtherCluster(f"the cluster went back from revision {self.revision} to {found}")
+
+
+class Follower(Protocol):
+    def cluster_replaced(self) -> None:
+        """Drop whatever belongs to the previous cluster."""
+
+
+class KnownCluster:
+    """The cluster to which a process's revisions, leases and pending writes belong.
+
+    Connections report what they see.  The cluster counts as replaced when servers prove that they
+    belong to another one, and none of the known cluster's servers answers.
+    """
+
+    def __init__(self, runtime: Runtime, endpoints: int) -> None:
+        self.id = ""
+        self.revision = 0
+        self.generation = 0
+        """How many times the cluster was replaced."""
+        self.followers: WeakKeyDictionary[Follower, None] = WeakKeyDictionary()
+        self._runtime = runtime
+        self._endpoints = endpoints
+        self._refused_at: dict[str, float] = {}
+        """When each endpoint first led to another cluster, since the known one last answered."""
+        self._trying_since = 0.0
+        self._last_refusal = 0.0
+
+    @property
+    def expectation(self) -> Expectation:
+        return Expectation(self.id, self.revision)
+
+    def answered(self, revision: int = 0, cluster_id: str = "") -> None:
+        """Record that a server of the known cluster has answered, even if only with an error."""
+        self._refused_at.clear()
+        self.id = self.id or cluster_id
+        if revision > self.revision:
+            self.revision = revision
+
+    def refused(self, endpoint: str, proof: UringError, generation: int) -> None:
+        """Record that ``endpoint`` leads to another cluster than that of ``generation``."""
+        if generation != self.generation:
+            return
+        now = self._runtime.seconds()
+        if not self._refused_at or now - self._last_refusal > GAP_SECONDS:
+            self._trying_since = now
+        self._last_refusal = now
+        self._refused_at.setdefault(endpoint, now)
+        is_unanimous = len(self._refused_at) >= self._endpoints
+        is_absent = now - min(self._refused_at.values()) >= ABSENCE_SECONDS
+        if now - self._trying_since >= CONFIRM_SECONDS and (is_unanimous or is_absent):
+            self._replace(endpoint, proof)
+
+    def _replace(self, endpoint: str, proof: UringError) -> None:
+        self._runtime.log.error(
+            "the cluster at {endpoint} was replaced or restored ({proof}); this process continues "
+            "with the new one, but its locks and leases are lost, and so may be keys and timers",
+            endpoint=endpoint,
+            proof=proof,
+        )
+        self.id = ""
+        self.revision = 0
+        self.generation += 1
+        self._refused_at.clear()
+        for follower in list(self.followers):
+            follower.cluster_replaced()
