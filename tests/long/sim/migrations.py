@@ -56,9 +56,94 @@ class UncheckedReplicas(Replicas):
     outcome = applied = lambda *_: None
 
 
-class Migrations:
+class Operator:
+    """The means to back up, stop and replace the cluster of a world whose faults have ended."""
+
+    kind = KIND
+
+    def __init__(self, world, random):
+        self.world = world
+        self.random = random
+        self.backups = []
+        self.programs = []
+
+    def _start(self, work):
+        self.programs.append(spawn(self.world, work))
+
+    def _violated(self, what):
+        violated(self.world, f"{self.kind}: {what}")
+
+    def _until(self, condition, what):
+        world = self.world
+        deadline = world.now + PATIENCE_SECONDS
+        while not condition():
+            if world.now > deadline:
+                raise Violation(f"{self.kind}: {what} after {PATIENCE_SECONDS:.0f} s")
+            world.run_until(world.now + 0.1)
+
+    def _keys(self, prefix, life=None):
+        state, name = (life or self.world.leader()).directory.state, CLIENT + prefix.encode()
+        return [KeyValue(*each) for each in keys.iterate(state, name, keys.after(name))]
+
+    def _ask(self, call):
+        """Return the result of ``call(client)``, which is repeated until it succeeds."""
+        process, results = Remote(self.world, self.random), []
+
+        async def ask():
+            while not results:
+                with suppress(UringError, Stop):  # a command ends with Stop
+                    results.append(await call(process.client))
+
+        self._start(ask())
+        self._until(lambda: results, "the operator has no answer")
+        return results[0]
+
+    def _call(self, life, call):
+        """Return what ``call(done)`` passes to ``done`` within the process of a node."""
+        results = []
+        life.later(0.0, "", partial(call, results.append))
+        self._until(lambda: results, "the node has not answered")
+        if isinstance(results[0], UringError):
+            raise results[0]
+        return results[0]
+
+    def _back_up(self):
+        leader, file = self.world.leader(), io.BytesIO()
+        backup = self._call(leader, lambda done: done(leader.node.engine.begin_backup()))
+        while piece := self._call(leader, backup.next):
+            file.write(piece)
+        self.backups.append(file.getvalue())
+
+    def _stop_cluster(self):
+        """Stop all nodes.  Some operators then wait until all leases are over."""
+        world = self.world
+        world.entrance = world.leader().host
+        for node in world.hosts:
+            world.turn_off(node)
+        world.run_until(world.now + self.random.choice((0.05, 0.05, 1.0, TTL_MAX)))
+
+    def _start_node(self, node, files):
+        world = self.world
+        host = world.hosts[node] = Host(
+            node, files, lives=world.hosts[node].lives, cluster_version=NEWER
+        )
+        world.begin(host)
+        self._until(lambda: world.leader() is not None, "the new cluster has no leader")
+        return host
+
+    def _start_restored(self, data):
+        files = self.world.hosts[1].files.empty()
+        directory = open_files(files, 1)
+        new_cluster.begin(directory)
+        backup = BackupReader(io.BytesIO(data))
+        restore._install(directory, backup, lambda size: None)
+        new_cluster.finish(directory, address(1))
+        self.world.entrance = self._start_node(1, files)
+
+
+class Migrations(Operator):
     def __init__(self, world):
-        self.world, self.random = world, world.random("migrations")
+        super().__init__(world, world.random("migrations"))
         self.workers = []
         self.fenced_by_time = []
         """The processes of the workers that stop when they cannot renew their leases."""
@@ -70,8 +155,7 @@ class Migrations:
         self.lock_token = 0
         self.exclusive_from = 0.0
         """Before this time, owners that the cluster does not know may still work."""
-        self.backups, self.exports = [], []
-        self.programs = []
+        self.exports = []
         self.is_over = False
 
     def run(self):
@@ -111,12 +195,6 @@ class Migrations:
         return EPOCH + 1e7 + self.world.now
 
     # -- the programs ----------------------------------------------------------------------------
-
-    def _start(self, work):
-        self.programs.append(spawn(self.world, work))
-
-    def _violated(self, what):
-        violated(self.world, f"{KIND}: {what}")
 
     def _add_worker(self):
         process = Remote(self.world, self.random)
@@ -189,14 +267,6 @@ class Migrations:
 
     # -- waiting ---------------------------------------------------------------------------------
 
-    def _until(self, condition, what):
-        world = self.world
-        deadline = world.now + PATIENCE_SECONDS
-        while not condition():
-            if world.now > deadline:
-                raise Violation(f"{KIND}: {what} after {PATIENCE_SECONDS:.0f} s")
-            world.run_until(world.now + 0.1)
-
     def _settle(self):
         self._until(self._is_settled, "the workers do not share the partitions")
         self._until(lambda: any(each.is_held for each in self.locks), "nobody has the lock")
@@ -215,32 +285,6 @@ class Migrations:
             and max(loads) - min(loads) <= 1
             and len(self._keys(f"partitions/{NAME}/workers/")) == len(self.workers)
         )
-
-    def _keys(self, prefix, life=None):
-        state, name = (life or self.world.leader()).directory.state, CLIENT + prefix.encode()
-        return [KeyValue(*each) for each in keys.iterate(state, name, keys.after(name))]
-
-    def _ask(self, call):
-        """Return the result of ``call(client)``, which is repeated until it succeeds."""
-        process, results = Remote(self.world, self.random), []
-
-        async def ask():
-            while not results:
-                with suppress(UringError, Stop):  # a command ends with Stop
-                    results.append(await call(process.client))
-
-        self._start(ask())
-        self._until(lambda: results, "the operator has no answer")
-        return results[0]
-
-    def _call(self, life, call):
-        """Return what ``call(done)`` passes to ``done`` within the process of a node."""
-        results = []
-        life.later(0.0, "", partial(call, results.append))
-        self._until(lambda: results, "the node has not answered")
-        if isinstance(results[0], UringError):
-            raise results[0]
-        return results[0]
 
     # -- export and import -----------------------------------------------------------------------
 
@@ -270,29 +314,17 @@ class Migrations:
 
     # -- new clusters ----------------------------------------------------------------------------
 
-    def _back_up(self):
-        leader, file = self.world.leader(), io.BytesIO()
-        backup = self._call(leader, lambda done: done(leader.node.engine.begin_backup()))
-        while piece := self._call(leader, backup.next):
-            file.write(piece)
-        self.backups.append(file.getvalue())
-
     def _restore(self):
-        self._stop_cluster(is_newest=False)
-        files = self.world.hosts[1].files.empty()
-        directory = open_files(files, 1)
-        new_cluster.begin(directory)
-        backup = BackupReader(io.BytesIO(self.random.choice(self.backups)))
-        restore._install(directory, backup, lambda size: None)
-        new_cluster.finish(directory, address(1))
-        self.world.entrance = self._start_node(1, files)
+        self.exclusive_from = self.world.now + TTL_MAX
+        self._stop_cluster()
+        self._start_restored(self.random.choice(self.backups))
 
     def _recover(self):
         """Recover the leader, whose log has all owners: none of them may be overtaken."""
         host = self.world.leader().host
         if self.fenced_by_time:  # it learns of the new cluster later than the others
             self.random.choice(self.fenced_by_time).cut_off(TTL_MAX)
-        self._stop_cluster(is_newest=True)
+        self._stop_cluster()
         host.files.begin()
         recover.recover(open_files(host.files, host.id), None)
         self.world.entrance = self._start_node(host.id, host.files)
@@ -302,7 +334,8 @@ class Migrations:
         old = self.world.leader()
         items = [each for prefix in PREFIXES for each in self._keys(prefix)]
         revision, _ = history.present(old.directory.state)
-        self._stop_cluster(is_newest=False)
+        self.exclusive_from = self.world.now + TTL_MAX
+        self._stop_cluster()
         files = old.host.files.empty()
         self.world.bootstrap({1: files}, NEWER)
         host = self._start_node(1, files)
@@ -320,22 +353,3 @@ class Migrations:
         Copy(source, SimpleNamespace(put=store), b"", b"").run()
         submit(RaiseCounters(revision, clock_revision(self._wall_time())))
         self.world.entrance = host
-
-    def _stop_cluster(self, is_newest):
-        """Stop all nodes.  Some operators then wait until all leases are over."""
-        world = self.world
-        world.entrance = world.leader().host
-        for node in world.hosts:
-            world.turn_off(node)
-        if not is_newest:
-            self.exclusive_from = world.now + TTL_MAX
-        world.run_until(world.now + self.random.choice((0.05, 0.05, 1.0, TTL_MAX)))
-
-    def _start_node(self, node, files):
-        world = self.world
-        host = world.hosts[node] = Host(
-            node, files, lives=world.hosts[node].lives, cluster_version=NEWER
-        )
-        world.begin(host)
-        self._until(lambda: world.leader() is not None, "the new cluster has no leader")
-        return host

@@ -13,6 +13,7 @@ clocks, the quota and the database, and ``process.py`` loses, delays and duplica
 
 When the faults have stopped, the run may block the workers once more, and checks that they report
 it.  Then all work must finish, and only the documented permanent keys and rows may remain.
+Some runs end with ``replacement.py``, where programs outlive an empty restart or a restore.
 
 The models see the calls and the jobs from outside.  They look at the cluster's changes only to
 learn when a concurrent or unanswered call took effect, and use none of the product's rules.

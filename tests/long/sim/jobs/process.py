@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import cycle
 
 from twisted.internet.task import deferLater
-from twisted.logger import Logger, formatEvent
+from twisted.logger import Logger, LogLevel, formatEvent
 
 from tests.long.sim.actors import spawn, violated
 from tests.long.sim.remote import DELAY
@@ -71,6 +71,7 @@ class JobProcess(Program):
         """If it is set, the process dies or pauses after so many more events."""
         self.fate = None
         self.on_death = []
+        self.errors = []
         self.runtime = self.client._context.runtime
         self.runtime.wall_time = self.wall_time
         self.runtime.random_bytes = self.random.randbytes
@@ -85,6 +86,8 @@ class JobProcess(Program):
     def _logged(self, event):
         text = formatEvent(event)
         self.note(text)
+        if event["log_level"] is LogLevel.error:
+            self.errors.append(text)
         if "log_failure" in event and not any(each in text for each in EXPECTED_FAILURES):
             violated(self.world, f"{self.name}: {text}\n{event['log_failure'].getTraceback()}")
 

@@ -16,6 +16,8 @@ from tests.long.sim.jobs.faults import JobFaults
 from tests.long.sim.jobs.outbox import OutboxWorkload
 from tests.long.sim.jobs.process import JobProcess
 from tests.long.sim.jobs.rate_limits import RateLimitWorkload
+from tests.long.sim.jobs.replacement import KIND as REPLACEMENT
+from tests.long.sim.jobs.replacement import Replacements
 from tests.long.sim.jobs.schedules import ScheduleWorkload
 from tests.long.sim.jobs.timers import TimerWorkload
 from tests.long.sim.jobs.workload import Machine
@@ -39,6 +41,8 @@ NOT_FOR_JOBS = frozenset({*OF_MEMBERS, "broken disk", "full disk"})
 """For a client, these faults are the same as a killed node."""
 CALM_SECONDS = 400.0
 """The backoff after crashes alone can take 300 s."""
+REPLACEMENT_SHARE = 0.3
+"""The share of runs that end with replacements of the cluster."""
 PROCESS = {"host": "machine", "pid": 1, "started_at": 0, "command": "sim"}
 SMALL_LIMITS = (
     (due_queue, "PAGE", 2),
@@ -153,6 +157,9 @@ class JobWorld(World):
                 )
             self.run_until(self.now + 0.25)
         self.run_until(self.now + 0.01)  # a violation is raised in a step of its own
+        is_wanted = self.random("replaces").random() < REPLACEMENT_SHARE
+        if is_wanted and REPLACEMENT not in self.options.without:
+            Replacements(self).run()
 
     async def _settle(self, operator):
         workload = self.workload
