@@ -38,7 +38,7 @@ _MODULES = {
         *("Compacted", "Conflict", "DiskFull", "Forbidden"),
         *("FutureRevision", "IdempotencyKeyReused", "InternalError", "InvalidType"),
         *("InvalidValue", "MethodNotAllowed", "NoLeader", "NotFound"),
-        *("NotLeader", "NotMember", "NotSupported", "OutcomeUnknown"),
+        *("NotLeader", "NotMember", "NotSupported", "OtherCluster", "OutcomeUnknown"),
         *("Overloaded", "OwnCertificateExpired", "PathTooLong", "PreconditionFailed"),
         *("ProtocolError", "StampExpired", "StillLearning", "TlsFailed"),
         *("TlsNotSpoken", "TlsRequired", "TooLarge", "TooManyFailures"),

@@ -25,6 +25,7 @@ from uring.errors import NotFound as NotFound
 from uring.errors import NotLeader as NotLeader
 from uring.errors import NotMember as NotMember
 from uring.errors import NotSupported as NotSupported
+from uring.errors import OtherCluster as OtherCluster
 from uring.errors import OutcomeUnknown as OutcomeUnknown
 from uring.errors import Overloaded as Overloaded
 from uring.errors import PathTooLong as PathTooLong
