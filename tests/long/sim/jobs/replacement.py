@@ -17,7 +17,7 @@ from tests.long.sim.migrations import Operator, UncheckedProperties, UncheckedRe
 from tests.long.sim.properties import Violation
 from tests.long.sim.versions import NEWER
 from tests.support.commands import single
-from uring.client.key_calls import KeyCalls
+from uring.client.transport.commands import Command
 from uring.core.keyspace import leases
 from uring.core.keyspace.commands import Grant, RaiseCounters
 from uring.errors import UringError
@@ -26,6 +26,8 @@ from uring.server import new_cluster
 KIND = "replacement"
 TTL = 6.0
 RECOVERY_SECONDS = TTL + 20.0
+FIRST_REVISION = 100_000
+"""So high that an empty cluster does not reach it by itself."""
 STRANGERS = 24
 """How many leases another program takes in an empty cluster: more than the programs have used."""
 
@@ -122,6 +124,7 @@ class Replacements(Operator):
         world.replicas = UncheckedReplicas(world)
         world.has_keepers = True
         self._restart_nodes()
+        self._submit(RaiseCounters(FIRST_REVISION, 0))
         for program in self.running:
             self._await(program.process, program.start())
         self._expect_work(0.0)
@@ -189,12 +192,14 @@ class Replacements(Operator):
         self._until(lambda: self.world.leader() is not None, "the cluster has no leader")
 
     def _leave_a_write_in_doubt(self):
+        """Send a write whose reply will not arrive, and which may be retried for a long time."""
         program = self.running[0]
-        limits = program.client._limits._replace(timeout=RECOVERY_SECONDS)
-        calls = KeyCalls(program.client._transport, limits)
-        self._await(program.process, calls.put("fresh-stamp", ""))
-        program.process.spawn(calls.put("in-doubt", ""), UringError)
-        self.world.run_until(self.world.now + 0.001)
+        transport = program.client._transport
+        limits = transport.limits._replace(timeout=RECOVERY_SECONDS)
+        self._until(lambda: transport._serves(True), "the client has no connection")
+        write = Command("Put", {"key": "in-doubt", "store": ""}, repeatable=True)
+        program.process.spawn(transport.ask(write, limits), UringError)
+        self._require(write.was_sent, "the write was not sent")
 
     async def _use_old_lease(self, program):
         with suppress(UringError):
