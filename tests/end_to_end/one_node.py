@@ -132,7 +132,8 @@ def follow(machines):
     admin.run("! uring doctor")
     remedies = re.findall(r"uring -e \S+ members .*", admin.output)
     assert len(remedies) == 2, remedies
-    for command in (*remedies, "uring doctor"):
+    # The timer has no worker, which the doctor would report.
+    for command in (*remedies, "uring timers cancel reminders order-1", "uring doctor"):
         admin.run(command)
     require_progress(5)
 
