@@ -11,6 +11,8 @@ from celery.beat import EmbeddedService
 from tests.integrations.celery.support import BeatTestCase
 from tests.manual.pages import guide
 from tests.selection import slow
+from uring.cli.commands.token import PRESETS
+from uring.client.sync import Client
 
 PROGRAM = guide("celery.md")[0].text
 DJANGO_PROGRAM = """
@@ -68,6 +70,12 @@ class ProgramTests(BeatTestCase):
     def test_two_beats_share_the_entries(self):
         self.check("beat -S uring", count=2)
         self.assertIn("celery/shop/sales", self.listed())
+
+    def test_beat_runs_with_the_token_preset_for_jobs(self):
+        admin = self.client.add_token("admin")["token"]
+        self.client = self.enterContext(Client(token=admin))
+        token = self.client.add_token("write", prefixes=PRESETS["jobs"])["token"]
+        self.check("beat -S uring", URING_TOKEN=token)
 
     def test_beat_runs_within_a_worker(self):
         self.check("worker -c1 -B --scheduler uring")
