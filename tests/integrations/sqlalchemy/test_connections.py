@@ -140,6 +140,23 @@ class PostgresTests(OpenTransactionTests):
         with mock.patch.object(backend.Connection, "statement_seconds", 2):
             self.assertEqual(self.database.backlog().size, 0)
 
+    def test_claim_selects_its_rows_once_although_the_statistics_show_an_empty_outbox(self):
+        timers = {str(number): {"after": 60} for number in range(100)}
+        self.sql("ALTER TABLE uring_outbox SET (autovacuum_enabled = off)")
+        self.leave_behind(self.timers.set_many, timers)
+        self.sql("DELETE FROM uring_outbox")
+        self.sql("ANALYZE uring_outbox")
+        self.leave_behind(self.timers.set_many, timers)
+        sent = []
+        event.listen(self.engine, "before_cursor_execute", lambda *given: sent.append(given[2:4]))
+        table = self.database._core.outbox.table
+        table.claim(table.digests(), 0, force=True)
+        with self.engine.begin() as connection:
+            statement, parameters = sent[-1]
+            plan = connection.exec_driver_sql(f"EXPLAIN ANALYZE {statement}", parameters)
+            [locking] = [line for line in plan.scalars() if "LockRows" in line]
+        self.assertIn("loops=1)", locking)
+
     def test_worker_does_not_start_with_a_wrong_user_or_database(self):
         for wrong in {"username": "nobody"}, {"database": "missing"}:
             self.use(self.new_engine(make_url(self.url).set(**wrong)))

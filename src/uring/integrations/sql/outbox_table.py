@@ -55,7 +55,10 @@ _NOW = {
     "postgresql": "CAST(EXTRACT(EPOCH FROM statement_timestamp()) * 1000 AS BIGINT)",
     "sqlite": "CAST((julianday('now') - 2440587.5) * 86400000 AS INTEGER)",
 }
-_SKIP_LOCKED = {"postgresql": "FOR UPDATE SKIP LOCKED", "sqlite": ""}
+# With IN, PostgreSQL can run the subquery again for each row.  It does so if its statistics say
+# that the table is empty, which they usually do.
+_AMONG = {"postgresql": "= ANY (ARRAY(", "sqlite": "IN ("}
+_UNLOCKED = {"postgresql": "FOR UPDATE SKIP LOCKED))", "sqlite": ")"}
 _MERGED = ("change_id", "record", "replaces", "keep", "called", "committed")
 
 
@@ -263,8 +266,8 @@ def _claiming(committed: str) -> str:
 
 def _on_unlocked_rows(statement: str, condition: str, returned: str) -> str:
     return (
-        f"{statement} WHERE digest IN (SELECT digest FROM {{table}} WHERE prefix = :prefix "
-        f"AND {condition} {{skip_locked}}) RETURNING {returned}"
+        f"{statement} WHERE digest {{among}} SELECT digest FROM {{table}} WHERE prefix = :prefix "
+        f"AND {condition} {{unlocked}} RETURNING {returned}"
     )
 
 
@@ -444,7 +447,8 @@ class OutboxTable:
         statement = template.format(
             table=connection.outbox_table,
             now=_NOW[vendor],
-            skip_locked=_SKIP_LOCKED[vendor],
+            among=_AMONG[vendor],
+            unlocked=_UNLOCKED[vendor],
             identity=IDENTITY[vendor],
             durable=DURABLE[vendor],
         )
