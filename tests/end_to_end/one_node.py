@@ -132,8 +132,7 @@ def follow(machines):
     admin.run("! uring doctor")
     remedies = re.findall(r"uring -e \S+ members .*", admin.output)
     assert len(remedies) == 2, remedies
-    # The timer has no worker, which the doctor would report.
-    for command in (*remedies, "uring timers cancel reminders order-1", "uring doctor"):
+    for command in (*remedies, "uring doctor"):
         admin.run(command)
     require_progress(5)
 
