@@ -30,6 +30,7 @@ WITHOUT_CODES = {
     "client/transport/treq_client.py": "OpenSSL",
     "etcd_engine/grpc/connection.py": "OpenSSL",
     "etcd_engine/health.py": "etcd",
+    "integrations/sql/database_errors.py": "psycopg, while it connects",
     "raft_node/peers/tls.py": "OpenSSL",
     "utils/runtime/errors.py": "OpenSSL",
     "raft_node/store/directory.py": "LevelDB",

@@ -148,7 +148,7 @@ class EarlierReleaseTests(SchedulesTestCase):
             again,
             json.loads(self.STORED)
             | {"external": False, "uncounted": 0, "retry_at": None, "is_snoozed": False}
-            | {"snoozes": 0},
+            | {"snoozes": 0, "disconnects": 0},
         )
         self.put(STATE + "job", self.STORED)
         self.process("a", cron="0 3 * * *", zone="Europe/Berlin", missed="all")

@@ -5,7 +5,7 @@ import signal
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
-from sqlalchemy import StaticPool, make_url, text
+from sqlalchemy import StaticPool, event, make_url, text
 from sqlalchemy.exc import OperationalError
 from sqlalchemy.orm import sessionmaker
 

@@ -88,8 +88,9 @@ class DiskSpace:
         self.data_bytes = sum(sizes)
         below_reserve = self._check_reserve(factor)
         problem = below_reserve or self._check_quota(factor)
-        used = headroom.ALL if below_reserve else self._headroom_used()
-        self.reported(self.context.id, bool(problem), used)
+        if problem or before:
+            used = headroom.ALL if below_reserve else self._headroom_used()
+            self.reported(self.context.id, bool(problem), used)
         if problem == before:
             return
         if problem:
