@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Literal, TypeAlias
 
-from attrs import evolve, frozen
-
 from uring.core.auth.permissions import Permission
 from uring.core.engine.interface import Engine
-from uring.core.engine.requests import ATTEMPTS, write
-from uring.core.keyspace.commands import Compare, DeleteRange, Put, Txn
-from uring.core.keyspace.records import CLIENT, KeyValue
-from uring.core.recipes.timer_history import add_cancellation
+from uring.core.engine.requests import ATTEMPTS
+from uring.core.keyspace.records import CLIENT
+from uring.core.recipes.timer_cancellation import Cancellation
+from uring.core.recipes.timer_filters import TimerFilter
+from uring.core.recipes.timer_store import get_many
 from uring.core.recipes.timers import Keys, Record
-from uring.errors import Conflict, DiskFull, NotFound, Overloaded
+from uring.errors import Conflict, NotFound, Overloaded
 from uring.request_handlers.arguments import Arguments, ChangingTask, Outcome
 from uring.request_handlers.timer_reads import StoredTimer, read_timers
 from uring.request_handlers.timer_search import (
@@ -27,6 +26,7 @@ from uring.request_handlers.timer_search import (
     find_names,
 )
 from uring.request_handlers.timer_sets import require_set, set_warning
+from uring.request_handlers.timer_store import EngineStore
 from uring.utils.batching import batched
 
 NAMES_PER_TXN = 16
@@ -47,12 +47,18 @@ class SteerTimer(ChangingTask, frozen=True):
         try:
             if self.action != "cancel":
                 await _update(engine, keys, [self.timer], partial(self._changes, keys))
-            elif not await Cancellation(keys, self.caller).commit(engine, [self.timer]):
+            elif not await self._cancel(EngineStore(engine), keys):
                 raise self._missing()
         except NotFound:
             await require_set(engine, self.name)
             raise
         return 200, {"name": self.timer}, None
+
+    async def _cancel(self, store: EngineStore, keys: Keys) -> int:
+        cancellation = Cancellation(
+            store, keys, TimerFilter(), self.caller, int(time.time() * 1000)
+        )
+        return await cancellation.cancel(await get_many(store, keys.timer, [self.timer]))
 
     def _missing(self) -> NotFound:
         return NotFound(f"the set {self.name!r} has no timer {self.timer!r}")
@@ -72,59 +78,6 @@ class SteerTimer(ChangingTask, frozen=True):
         elif (new := old.retry(now)) == old:
             raise Conflict(f"the timer {name!r} has no failed run to retry")
         return {} if new == old else keys.changes(name, old, new)
-
-
-@frozen
-class Cancellation:
-    """Cancels timers, even if the disk is full or the timers are being modified concurrently."""
-
-    keys: Keys
-    caller: str
-    concurrency_key: str | None = None
-    """If set, cancel only the timers that have this concurrency key."""
-
-    def applies_to(self, timer: KeyValue) -> bool:
-        if self.concurrency_key is None:
-            return True
-        record = Record.of(timer)
-        return record is not None and record.concurrency_key == self.concurrency_key
-
-    async def commit(self, engine: Engine, names: Sequence[str]) -> int:
-        """Cancel the named timers, and return how many were cancelled.
-
-        If the disk is full, still cancel the timers, but without recording it in their history.
-        """
-        try:
-            return await self._commit(engine, names, self._changes)
-        except DiskFull:
-            return await self._commit(engine, names, lambda it: self._changes(evolve(it, keep=0)))
-
-    async def _commit(
-        self, engine: Engine, names: Sequence[str], plan: Callable[[StoredTimer], Changes]
-    ) -> int:
-        try:
-            return await _update(engine, self.keys, names, plan)
-        except _Contended:
-            if len(names) > 1:
-                return sum([await self._commit(engine, [name], plan) for name in names])
-        # The timer changed during every attempt to cancel it, so delete it unconditionally.  Giving
-        # up would leave operators unable to stop a timer that runs continuously.
-        (stored,) = await read_timers(engine, self.keys, names)
-        if not (changes := plan(stored)):
-            return 0
-        await write(engine, Txn((), _operations(changes | self.keys.overwrite(stored.name, None))))
-        return 1
-
-    def _changes(self, stored: StoredTimer) -> Changes:
-        if stored.timer is None or not self.applies_to(stored.timer):
-            return {}
-        keys = self.keys
-        old = Record.of(stored.timer)
-        now = int(time.time() * 1000)
-        event = add_cancellation(
-            keys, stored.name, stored.history, old, self.caller, now, stored.keep
-        )
-        return keys.changes(stored.name, old, None, stored.claim is not None) | event
 
 
 class FailedTimers(Arguments, frozen=True):
@@ -155,17 +108,13 @@ class RetryFailed(ChangingTask, frozen=True):
         return 200, {"count": count, "cursor": cursor, **warning}, None
 
 
-class _Contended(Overloaded):
-    """Every attempt failed because a timer changed between the read and the transaction."""
-
-
 def writable(engine: Engine, name: str) -> Keys:
     """Return the set's key layout, or raise Forbidden if the client may not write to the set.
 
     Checking up front rejects an unauthorized action even if it would have changed nothing.
     """
     keys = Keys(name)
-    engine.require(Permission("write", ((_key(keys.prefix), b""),)))
+    engine.require(Permission("write", ((CLIENT + keys.prefix.encode(), b""),)))
     return keys
 
 
@@ -180,26 +129,15 @@ async def _update(
         planned = [(it, new) for it in await read_timers(engine, keys, names) if (new := plan(it))]
         if not planned:
             return 0
-        compares = tuple(each for stored, _ in planned for each in _unchanged(keys, stored))
-        operations = tuple(each for _, changes in planned for each in _operations(changes))
-        (result,) = await write(engine, Txn(compares, operations))
-        if result.succeeded:
+        expected = {
+            key: it for stored, _ in planned for key, it in _revisions(keys, stored).items()
+        }
+        changes = {key: value for _, each in planned for key, value in each.items()}
+        if await EngineStore(engine).commit(expected, changes):
             return len(planned)
-    raise _Contended("the timers are changing too often; try again later")
+    raise Overloaded("the timers are changing too often; try again later")
 
 
-def _unchanged(keys: Keys, stored: StoredTimer) -> Iterator[Compare]:
-    items = {keys.timer: stored.timer, keys.run: stored.claim, keys.history: stored.history}
-    for kind, item in items.items():
-        yield Compare(_key(kind + stored.name), "mod", "=", item.mod_revision if item else 0)
-
-
-def _operations(changes: Changes) -> tuple[Put | DeleteRange, ...]:
-    return tuple(
-        DeleteRange(_key(key)) if value is None else Put(_key(key), value.encode())
-        for key, value in changes.items()
-    )
-
-
-def _key(key: str) -> bytes:
-    return CLIENT + key.encode()
+def _revisions(keys: Keys, stored: StoredTimer) -> dict[str, int]:
+    items = {keys.timer: stored.timer, keys.run: stored.claim}
+    return {kind + stored.name: item.mod_revision if item else 0 for kind, item in items.items()}

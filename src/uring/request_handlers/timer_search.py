@@ -1,4 +1,4 @@
-"""Paginated search of a set's timers by name and state.
+"""Paginated search of a set's timers by name, concurrency key and state.
 
 Each request scans a limited number of keys.  A page can therefore contain fewer timers than
 requested, or none, and still have a cursor to continue from.
@@ -20,8 +20,9 @@ from uring.core.engine.requests import compute, read
 from uring.core.keyspace.commands import Range, RangeResult
 from uring.core.keyspace.limits import KEY_BYTES_MAX
 from uring.core.keyspace.records import CLIENT, KeyValue
-from uring.core.recipes.keyed_timers import PERIOD_MS
+from uring.core.recipes.keyed_timers import CONCURRENCY_KEY_BYTES_MAX, PERIOD_MS
 from uring.core.recipes.schedules.views import OVERDUE_SECONDS
+from uring.core.recipes.timer_filters import TIMER_STATES, TimerFilter, TimerSearch
 from uring.core.recipes.timer_history import History
 from uring.core.recipes.timer_limits import PublishedLimits
 from uring.core.recipes.timer_status import GIVEN_UP
@@ -31,12 +32,14 @@ from uring.request_handlers.keyed_timer_counts import FEW_KEYS, read_limits
 from uring.request_handlers.named_sets import prefix_range
 from uring.request_handlers.timer_reads import final_state, read_timers, summary
 from uring.request_handlers.timer_sets import set_warning
+from uring.request_handlers.timer_store import EngineStore, cursor_for, name_in_cursor
 
 PAGE_TIMERS_MAX = 200
 SCANNED_MAX = 5000
 """The maximum number of keys that one request reads from each index."""
 
 NamePart: TypeAlias = Annotated[str, Meta(max_length=NAME_BYTES_MAX)]
+ConcurrencyKey: TypeAlias = Annotated[str, Meta(min_length=1, max_length=CONCURRENCY_KEY_BYTES_MAX)]
 Cursor: TypeAlias = Annotated[str, Meta(pattern="^(?:[0-9a-f]{2})*$", max_length=2 * KEY_BYTES_MAX)]
 """A pagination cursor: the last key scanned, without its index prefix, in hexadecimal."""
 StateFilter: TypeAlias = Literal[
@@ -51,6 +54,7 @@ StateFilter: TypeAlias = Literal[
     "paused",
     "retrying",
     "given_up",
+    "due",
 ]
 
 _FINISHED = ("succeeded", "cancelled")
@@ -65,8 +69,6 @@ _STATES = {
     "cancelled": ("cancelled",),
 }
 """Maps each search filter to the timer states it matches.  Other filters ignore the state."""
-_STATUSES = {"paused": "paused", "given_up": GIVEN_UP}
-"""Maps a search filter to the value that it requires in a timer's ``status`` field, if any."""
 
 
 class Search(Arguments, frozen=True):
@@ -75,6 +77,7 @@ class Search(Arguments, frozen=True):
     state: StateFilter = "all"
     cursor: Cursor = ""
     limit: Annotated[int, Meta(ge=1, le=PAGE_TIMERS_MAX)] = 50
+    concurrency_key: ConcurrencyKey | None = None
 
 
 class ListTimers(ReadingTask, frozen=True):
@@ -85,21 +88,35 @@ class ListTimers(ReadingTask, frozen=True):
         keys = Keys(self.name)
         now = int(time.time() * 1000)
         limits = await read_limits(engine, keys, is_stale)
-        names, cursor = await find_names(engine, keys, self.search, limits, is_stale)
+        search = self.search
+        state = next((each for each in TIMER_STATES if each == search.state), None)
+        wanted = TimerFilter(search.prefix, search.concurrency_key, state, now)
+        if wanted.depends_on_record:
+            finder = TimerSearch(EngineStore(engine, is_stale), keys, wanted)
+            page = await finder.page(name_in_cursor(search.cursor), search.limit)
+            names = [name for name in page.timers if search.contains in name]
+            cursor = cursor_for(page.cursor)
+        else:
+            names, cursor = await find_names(engine, keys, search, limits, is_stale)
         stored = await read_timers(engine, keys, names, is_stale)
+        if wanted.depends_on_record:  # a timer may have changed since the search
+            stored = [each for each in stored if each.timer and wanted.matches_stored(each.timer)]
         views = filter(None, (summary(each, limits, now) for each in stored))
-        timers = [each for each in views if _passes(self.search.state, each)]
+        timers = [each for each in views if _passes(search, each)]
         warning = {} if names else await set_warning(engine, self.name, is_stale)
         return 200, {"timers": timers, "cursor": cursor, **warning}, None
 
 
-def _passes(state: StateFilter, timer: dict[str, Any]) -> bool:
-    """Return whether ``timer``, a result of :func:`summary`, belongs in a search for ``state``."""
+def _passes(search: Search, timer: dict[str, Any]) -> bool:
+    """Return whether ``timer``, a result of :func:`summary`, is in the state of the search."""
+    state = search.state
+    if state == "failed" and search.concurrency_key:  # otherwise, the index has decided
+        return timer["error"] is not None
     # Like the set's count, include retries whose status is late, limited, paused or running.
     if state == "retrying":
         return bool(timer["error"] and timer["attempts"]) and timer["status"] != GIVEN_UP
-    if state in _STATUSES:
-        return bool(timer["status"] == _STATUSES[state])
+    if state == "paused":
+        return bool(timer["status"] == "paused")
     return state not in _STATES or timer["state"] in _STATES[state]
 
 
@@ -146,7 +163,6 @@ class _Scan:
             "paused": self._indexes_behind,
             "running": [keys.run],
             "retrying": [keys.failed],
-            "given_up": [keys.failed],
             "failed": [keys.failed],
             "succeeded": [keys.history],
             "cancelled": [keys.history],

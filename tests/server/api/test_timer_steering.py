@@ -7,7 +7,7 @@ from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.due_times import Timetable
 from uring.core.recipes.timers import ClaimInfo, Record, WorkerInfo
-from uring.request_handlers import timer_actions, timer_steering
+from uring.request_handlers import timer_steering, timer_store
 
 
 def waiting(name, seconds, timetable=None, **fields):
@@ -157,19 +157,58 @@ class CancelManyTests(SteeringTestCase):
         self.assertEqual(await self.cancel(prefix="", concurrency_key="7"), [1, 1])
         self.assertEqual(await self.left(), ["b", "d"])
 
+    async def test_list_and_cancellation_select_the_same_timers(self):
+        self.patch(timer_store, "SCANNED_MAX", 3)
+        claim = await self.claim()
+        hourly = Timetable(None, 3_600_000, "UTC")
+        for key in ("7", "8"):
+            await self.store(
+                waiting(f"due {key}", -60, concurrency_key=key)
+                | waiting(f"future {key}", 60, concurrency_key=key)
+                | waiting(f"given up {key}", -60, concurrency_key=key, **FAILED)
+                | waiting(f"hourly {key}", -60, hourly, concurrency_key=key, error="E")
+                | timer_keys("mail", f"running {key}", -1, claim, concurrency_key=key)
+            )
+        await self.store(waiting("more 8", 60, concurrency_key="8"))  # too many for one scan
+        self.assertEqual(
+            await self.names(concurrency_key="7", state="failed"), ["given up 7", "hourly 7"]
+        )
+        for chosen, expected in (
+            ({"concurrency_key": "8", "state": "due"}, ["due 8", "running 8"]),
+            ({"concurrency_key": "7", "state": "given_up"}, ["given up 7"]),
+            ({"concurrency_key": "7", "prefix": "f"}, ["future 7"]),
+            ({"state": "given_up"}, ["given up 8"]),
+            ({"concurrency_key": "7"}, ["due 7", "hourly 7", "running 7"]),
+            ({"state": "due"}, []),
+        ):
+            self.assertEqual(await self.names(**chosen, limit=1), expected)
+            self.assertEqual(sum(await self.cancel(**chosen, dry_run=True)), len(expected))
+            self.assertEqual(sum(await self.cancel(**chosen)), len(expected))
+        timers = (await self.read("/timers/mail/list"))["timers"]
+        left = [each["name"] for each in timers if each["exists"]]
+        self.assertEqual(left, ["future 8", "hourly 8", "more 8"])
+
+    def change_before_each_commit(self, changes):
+        async def change_and_commit(*arguments):
+            await self.store(next(changes, {KEYS.prefix + "other": ""}))
+            return await commit(*arguments)
+
+        commit = timer_store.EngineStore.commit
+        self.patch(timer_store.EngineStore, "commit", change_and_commit)
+
     async def test_a_timer_that_keeps_changing_does_not_save_the_others(self):
-        await self.store(waiting("a", 60) | waiting("b", 60))
-
-        async def read_and_change(*arguments):
-            found = await read_timers(*arguments)
-            if found[0].name == "a":
-                await self.store({KEYS.timer + "a": found[0].timer.value.decode()})
-            return found
-
-        read_timers = timer_actions.read_timers
-        self.patch(timer_actions, "read_timers", read_and_change)
+        timer = waiting("a", 60)
+        await self.store(timer | waiting("b", 60))
+        self.change_before_each_commit(iter([timer] * 7))
         self.assertEqual(await self.cancel(prefix=""), [2])
         self.assertEqual(await self.left(), [])
+
+    async def test_a_timer_that_stops_matching_after_many_conflicts_is_kept(self):
+        timer = waiting("a", 60, concurrency_key="7")
+        await self.store(timer)
+        self.change_before_each_commit(iter([timer] * 25 + [waiting("a", 60, concurrency_key="8")]))
+        self.assertEqual(await self.cancel(concurrency_key="7"), [0])
+        self.assertEqual(await self.left(), ["a"])
 
     async def test_a_cursor_beyond_the_prefix_cancels_nothing(self):
         await self.store(waiting("a", 60) | waiting("c", 60))
@@ -181,6 +220,8 @@ class CancelManyTests(SteeringTestCase):
         for action, body in (
             ("cancel-many?dry_run=true", {"prefix": ""}),
             ("cancel-many?concurrency_key=7", {"prefix": ""}),
+            ("retry-failed?prefix=b", {}),
+            ("cancel?dry_run", {"timer": "a"}),
             ("resume", {"concurrency_key": "7"}),
             ("pause?timer=a", None),
             ("pause", {"timer": "a"}),
@@ -190,8 +231,14 @@ class CancelManyTests(SteeringTestCase):
         self.assertEqual(await self.counts("waiting", "paused"), [1, False])
         await self.post("pause", {})
 
-    async def test_a_request_without_a_prefix_is_refused(self):
-        for body in ({}, {"prefix": "", "concurrency_key": ""}, {"prefix": "", "key": "7"}):
+    async def test_a_request_without_a_valid_filter_is_refused(self):
+        for body in (
+            {},
+            {"concurrency_key": None},
+            {"state": "late"},
+            {"prefix": "", "concurrency_key": ""},
+            {"prefix": "", "key": "7"},
+        ):
             response = await self.request("POST", "/timers/mail/cancel-many", body)
             self.assertEqual(response.code, 400)
 

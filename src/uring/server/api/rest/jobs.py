@@ -23,7 +23,7 @@ from uring.request_handlers.timer_steering import (
     ResumeTimers,
 )
 from uring.server.api.rest.base_routes import Routes, as_json, body, is_stale
-from uring.server.api.rest.parameters import job_name_in, parse_query
+from uring.server.api.rest.parameters import job_name_in, parse_query, refuse_query
 
 _EMPTY_BODIES = (b"", b"{}", b"null")
 
@@ -49,6 +49,7 @@ class JobRoutes(Routes):
     @app.route("/schedules/<name>/resume", methods=["POST"], defaults={"action": "resume"})
     @app.route("/schedules/<name>/trigger", methods=["POST"], defaults={"action": "trigger"})
     async def steer_schedule(self, request: Request, name: str, action: Any) -> bytes:
+        refuse_query(request.uri)
         return await self.run(request, SteerSchedule(job_name_in(request), action))
 
     @app.route("/timers", methods=["GET"])
@@ -77,6 +78,7 @@ class JobRoutes(Routes):
     @app.route("/timers/<name>/retry", methods=["POST"], defaults={"action": "retry"})
     @app.route("/timers/<name>/cancel", methods=["POST"], defaults={"action": "cancel"})
     async def steer_timer(self, request: Request, name: str, action: Any) -> bytes:
+        refuse_query(request.uri)
         timer = body(request, OneTimer).timer
         return await self.run(
             request, SteerTimer(job_name_in(request), timer, action, self._caller())
@@ -84,6 +86,7 @@ class JobRoutes(Routes):
 
     @app.route("/timers/<name>/retry-failed", methods=["POST"])
     async def retry_failed_timers(self, request: Request, name: str) -> bytes:
+        refuse_query(request.uri)
         chosen = body(request, FailedTimers)
         return await self.run(request, RetryFailed(job_name_in(request), chosen))
 
@@ -99,19 +102,13 @@ class JobRoutes(Routes):
 
     @app.route("/timers/<name>/cancel-many", methods=["POST"])
     async def cancel_timers(self, request: Request, name: str) -> bytes:
-        _refuse_query(request)
+        refuse_query(request.uri)
         chosen = body(request, ChosenTimers)
         return await self.run(request, CancelTimers(job_name_in(request), chosen, self._caller()))
 
     def _caller(self) -> str:
         token = self.engine.token if isinstance(self.engine, Guard) else None
         return "dashboard or REST" + (f", token {token.name}" if token and token.name else "")
-
-
-def _refuse_query(request: Request) -> None:
-    """Raise BadRequest for a query string.  Ignoring ``?dry_run=true`` would delete timers."""
-    if request.uri.partition(b"?")[2]:
-        raise BadRequest("this route takes no query parameters; its options go in the JSON body")
 
 
 def _refuse_options(request: Any) -> None:

@@ -47,6 +47,16 @@ def parse_query(uri: bytes, shape: type[T], strict: bool = False) -> T:
     return convert(found, shape)
 
 
+def refuse_query(uri: bytes) -> None:
+    """Raise BadRequest if the query string of an action has options.
+
+    Ignoring one, such as ``?prefix=a`` or ``?dry_run=true``, would do more than the caller asked.
+    """
+    names = {each.partition(b"=")[0] for each in uri.partition(b"?")[2].split(b"&")}
+    if names - {b"", b"consistency"}:
+        raise BadRequest("this route takes no query parameters; its options go in the JSON body")
+
+
 def text_after(uri: bytes, prefix: bytes) -> str:
     """Return the part of the path after ``prefix``, percent-decoded once."""
     text = _decode(unquote_to_bytes(uri.partition(b"?")[0][len(prefix) :]))

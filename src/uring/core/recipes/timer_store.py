@@ -1,0 +1,61 @@
+"""The access to keys that selecting and cancelling timers needs.
+
+The client implements it with requests, and the node with its engine.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, NamedTuple, Protocol, TypeVar
+
+from uring.utils.batching import batched
+
+T = TypeVar("T")
+
+SCANNED_MAX = 1000
+"""The maximum number of keys that one scan returns."""
+NAMES_PER_READ = 40
+"""The number of records or histories per read, which bounds the size of the reply."""
+
+
+class Versioned(NamedTuple):
+    value: str | bytes
+    revision: int
+
+
+class Scan(NamedTuple):
+    """A request for the first keys that start with ``prefix`` and sort after the key ``after``."""
+
+    prefix: str
+    after: str = ""
+    needs_values: bool = False
+
+
+class Scanned(NamedTuple):
+    items: Mapping[str, Versioned]
+    end: str | None
+    """The last key that was read if more keys follow, otherwise None."""
+
+
+class TimerStore(Protocol):
+    async def scan(self, scans: Sequence[Scan]) -> Sequence[Scanned]:
+        """Run all scans at the same revision."""
+
+    async def get(self, keys: Sequence[str]) -> Mapping[str, Versioned]:
+        """Return those of the keys that exist."""
+
+    async def commit(self, expected: Mapping[str, int], changes: Mapping[str, str | None]) -> bool:
+        """Apply the changes if each key has its expected revision, and return whether it had.
+
+        A revision of 0 stands for a missing key, and a value of None deletes the key.
+        """
+
+    async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+        """Return the result of ``work`` for each part.  The calls may run concurrently."""
+
+
+async def get_many(store: TimerStore, prefix: str, names: Sequence[str]) -> dict[str, Versioned]:
+    """Read the key ``prefix + name`` for each name, and return the existing ones by name."""
+    batches = list(batched([prefix + name for name in names], NAMES_PER_READ))
+    found = await store.map(store.get, batches)
+    return {key.removeprefix(prefix): item for each in found for key, item in each.items()}

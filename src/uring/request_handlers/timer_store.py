@@ -1,0 +1,78 @@
+"""The node's implementation of the store through which timers are selected and cancelled."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from attrs import frozen
+from msgspec.structs import replace
+
+from uring.core.engine.interface import Engine
+from uring.core.engine.requests import read, write
+from uring.core.keyspace.commands import Compare, DeleteRange, Put, Range, RangeResult, Txn
+from uring.core.keyspace.records import CLIENT, KeyValue
+from uring.core.recipes.timer_store import SCANNED_MAX, Scan, Scanned, Versioned
+from uring.request_handlers.arguments import PAGE_BYTES
+from uring.request_handlers.named_sets import prefix_range
+
+T = TypeVar("T")
+
+
+@frozen
+class EngineStore:
+    engine: Engine
+    is_stale: bool = False
+
+    async def scan(self, scans: Sequence[Scan]) -> list[Scanned]:
+        results = await read(self.engine, *map(_range, scans), stale=self.is_stale)
+        return list(map(_scanned, results))
+
+    async def get(self, keys: Sequence[str]) -> dict[str, Versioned]:
+        results = await read(self.engine, *(Range(_key(key)) for key in keys), stale=self.is_stale)
+        return _by_key(item for each in results for item in each.items)
+
+    async def commit(self, expected: Mapping[str, int], changes: Mapping[str, str | None]) -> bool:
+        compares = tuple(Compare(_key(key), "mod", "=", each) for key, each in expected.items())
+        operations = tuple(
+            DeleteRange(_key(key)) if value is None else Put(_key(key), value.encode())
+            for key, value in changes.items()
+        )
+        (result,) = await write(self.engine, Txn(compares, operations))
+        return bool(result.succeeded)
+
+    async def map(self, work: Callable[[Any], Awaitable[T]], parts: Sequence[Any]) -> list[T]:
+        # Of concurrent writes with the request's idempotency key, only one would be applied.
+        return [await work(part) for part in parts]
+
+
+def name_in_cursor(cursor: str) -> str:
+    return bytes.fromhex(cursor).decode(errors="surrogateescape")
+
+
+def cursor_for(name: str | None) -> str | None:
+    return None if name is None else name.encode(errors="surrogateescape").hex()
+
+
+def _key(key: str) -> bytes:
+    return CLIENT + key.encode(errors="surrogateescape")
+
+
+def _range(scan: Scan) -> Range:
+    is_brief = not scan.needs_values
+    query = prefix_range(scan.prefix, limit=SCANNED_MAX, size=PAGE_BYTES, keys_only=is_brief)
+    return replace(query, key=min(max(query.key, _key(scan.after) + b"\0"), query.end))
+
+
+def _scanned(result: RangeResult) -> Scanned:
+    end = result.items[-1].key.decode(errors="surrogateescape") if result.more else None
+    return Scanned(_by_key(result.items), end)
+
+
+def _by_key(items: Iterable[KeyValue]) -> dict[str, Versioned]:
+    found = {}
+    for item in items:
+        with suppress(UnicodeError):  # Skip keys that uring did not write.
+            found[item.key.decode()] = Versioned(item.value, item.mod_revision)
+    return found
