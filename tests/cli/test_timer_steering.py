@@ -68,6 +68,16 @@ class SteeringTests(CommandTestCase):
         self.assertEqual(self.cancel_many("7/", "--yes").stdout, "1001\n")
         self.assertEqual(self.names(), ["8/a"])
 
+    def test_list_and_cancel_many_take_a_key_and_a_state(self):
+        self.mail.set("backlog", after=0, concurrency_key="7")
+        self.mail.set("renewal", after=600, concurrency_key="7")
+        self.mail.set("other", after=0, concurrency_key="8")
+        filters = "--concurrency-key=7", "--state=due"
+        listed = json.loads(self.uring("--json", "timers", "list", "mail", *filters))
+        self.assertEqual(listed["name"], "backlog")
+        self.assertEqual(self.cancel_many(*filters, "--yes").stdout, "1\n")
+        self.assertEqual(self.names(), ["other", "renewal"])
+
     def test_cancel_many_asks_on_a_terminal(self):
         self.mail.set("ada", after=600)
         keyboard, terminal = os.openpty()

@@ -32,7 +32,8 @@ def as_command(method: str, url: str, data: bytes | None) -> tuple[str, dict[str
     match method, words:
         case "GET", ["kv"]:
             given = {name: values[0] for name, values in parse_qs(parts.query).items()}
-            return "List", {**given, "limit": int(given["limit"])}
+            numbers = {name: int(given[name]) for name in ("limit", "revision") if name in given}
+            return "List", given | numbers
         case "GET", ["kv", key]:
             revision = parse_qs(parts.query).get("revision")
             return "Look", {"key": key, **({"revision": int(revision[0])} if revision else {})}

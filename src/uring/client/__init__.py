@@ -56,6 +56,7 @@ _MODULES = {
     "jobs.run": ("Run",),
     "jobs.schedules.schedule": ("Schedule",),
     "live_settings": ("Settings",),
+    "jobs.timers.filters": ("NO_KEY",),
     "jobs.timers.records": ("Timer", "TimerArguments"),
     "jobs.timers.timer_run": ("TimerRun",),
     "jobs.timers.timers": ("Timers",),

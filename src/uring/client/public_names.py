@@ -47,3 +47,4 @@ from uring.client.watches.watch import Change as Change
 from uring.client.watches.watch import Snapshot as Snapshot
 from uring.client.watches.watch import Watch as Watch
 from uring.client.websocket_session import WebSocketSession as WebSocketSession
+from uring.core.recipes.timer_filters import NO_KEY as NO_KEY

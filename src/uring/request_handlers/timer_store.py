@@ -61,7 +61,8 @@ def _key(key: str) -> bytes:
 
 def _range(scan: Scan) -> Range:
     is_brief = not scan.needs_values
-    query = prefix_range(scan.prefix, limit=SCANNED_MAX, size=PAGE_BYTES, keys_only=is_brief)
+    limit = scan.limit or SCANNED_MAX
+    query = prefix_range(scan.prefix, limit=limit, size=PAGE_BYTES, keys_only=is_brief)
     return replace(query, key=min(max(query.key, _key(scan.after) + b"\0"), query.end))
 
 

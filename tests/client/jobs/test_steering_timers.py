@@ -4,8 +4,9 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
 from tests.client.jobs.test_timers import KEYS, TimersTestCase
-from uring.client import put_op
+from uring.client import NO_KEY, GiveUp, Overloaded, put_op
 from uring.client.jobs.timers.pausing import PauseFollower
+from uring.client.jobs.timers.store import ClientStore
 from uring.client.key_calls import KeyCalls
 from uring.core.recipes.timers import WorkerInfo
 
@@ -93,18 +94,91 @@ class CancelManyTests(TimersTestCase):
         self.assertEqual(([each.name for each in self.starts], self.stored()), (["a", "c"], []))
 
     def test_timer_that_gets_another_key_during_the_call_is_kept(self):
-        async def read_and_replace(*arguments):
-            found = await page(*arguments)
-            await self.timers.set("a", after=60, concurrency_key="y")
-            return found
+        async def replace_and_commit(*arguments):
+            await self.timers.set("a", after=60, concurrency_key=next(keys, "y"))
+            return await commit(*arguments)
+
+        keys = iter("x" * 20)
+        self.set("a", after=60, concurrency_key="x")
+        self.set("b", after=60, concurrency_key="x")
+        commit = ClientStore.commit
+        self.patch(ClientStore, "commit", replace_and_commit)
+        self.assertEqual(self.done(self.timers.cancel_many(concurrency_key="x")), 1)
+        self.assertEqual(self.names(), ["a"])
+
+    def test_timer_that_never_stops_changing_is_reported_after_the_others_are_cancelled(self):
+        async def replace_and_commit(*arguments):
+            await self.timers.set("a", after=60, concurrency_key="x")
+            return await commit(*arguments)
 
         self.set("a", after=60, concurrency_key="x")
         self.set("b", after=60, concurrency_key="x")
+        commit = ClientStore.commit
+        self.patch(ClientStore, "commit", replace_and_commit)
+        with self.assertRaisesRegex(Overloaded, "'a' keeps changing"):
+            self.done(self.timers.cancel_many(concurrency_key="x"))
+        self.assertEqual(self.names(), ["a"])
+        self.assertEqual(self.done(self.timers.cancel_many()), 1)
+
+    def names(self, **filters):
+        return [each.name for each in self.done(self.timers.list(**filters))]
+
+    def test_list_and_cancel_many_select_the_same_timers(self):
+        async def job(run):
+            if run.timer.startswith("running"):
+                await Deferred()
+            raise GiveUp("no") if run.timer.startswith("given up") else OSError()
+
+        for key in ("x", "y", None):
+            for name in ("given up", "retrying", "running"):
+                self.set(f"{name} {key}", after=0, concurrency_key=key)
+            self.set(f"future {key}", after=600, concurrency_key=key)
+            self.set(f"recurring {key}", every=1, concurrency_key=key)
+        self.process().client.timers("set").start(job, retries=1, backoff=(600, 600))
+        self.clock.run_for(3)
+        self.flushLoggedErrors()
+        for filters, expected in (
+            ({"concurrency_key": "x", "state": "due"}, ["retrying x", "running x"]),
+            ({"concurrency_key": NO_KEY, "state": "given_up"}, ["given up None"]),
+            ({"concurrency_key": "y", "prefix": "r"}, ["recurring y", "retrying y", "running y"]),
+            ({"concurrency_key": "y"}, ["future y", "given up y"]),
+            ({"state": "given_up"}, ["given up x"]),
+            ({"state": "due"}, ["retrying None", "running None"]),
+            ({"concurrency_key": NO_KEY}, ["future None", "recurring None"]),
+        ):
+            self.assertEqual(self.names(**filters), expected)
+            self.assertEqual(self.names(**filters, limit=1), expected[:1])
+            self.assertEqual(self.done(self.timers.cancel_many(**filters)), len(expected))
+        self.assertEqual(self.names(), ["future x", "recurring x"])
+
+    def test_selecting_by_key_reads_no_other_waiting_timers(self):
+        async def note_page(*arguments):
+            found = await page(*arguments)
+            read.extend(found.items)
+            return found
+
+        read = []
+        self.set_many([f"other/{number}" for number in range(100)], 3600)
+        self.set("a", after=60, concurrency_key="x")
         page = KeyCalls.page
-        patch = self.patch(KeyCalls, "page", read_and_replace)
-        count = self.done(self.timers.cancel_many(concurrency_key="x"))
-        patch.restore()
-        self.assertEqual((count, [each.name for each in self.done(self.timers.list())]), (1, ["a"]))
+        self.patch(KeyCalls, "page", note_page)
+        self.assertEqual(self.done(self.timers.cancel_many(concurrency_key="x")), 1)
+        self.assertEqual(len(read), 1)
+
+    def test_invalid_filter_cancels_nothing(self):
+        self.set("a", after=60)
+        for filters in ({"state": "failed"}, {"state": ""}, {"concurrency_key": ""}):
+            self.assertRaises(ValueError, self.done, self.timers.cancel_many(**filters))
+        self.assertEqual(self.names(), ["a"])
+
+    def test_only_an_explicit_none_without_another_filter_is_deprecated(self):
+        self.done(self.timers.cancel_many())
+        self.done(self.timers.cancel_many("a", concurrency_key=None))
+        self.done(self.timers.cancel_many(concurrency_key=None, state="due"))
+        self.assertEqual(self.flushWarnings(), [])
+        self.set("a", after=60, concurrency_key="x")
+        self.assertEqual(self.done(self.timers.cancel_many(concurrency_key=None)), 1)
+        self.assertEqual([each["category"] for each in self.flushWarnings()], [DeprecationWarning])
 
 
 class TriggerTests(TimersTestCase):

@@ -1,5 +1,7 @@
 """``cancel_many``, ``pause`` and ``trigger`` of a ``Database``."""
 
+from contextlib import nullcontext
+
 from tests.integrations.sqlalchemy.asyncio_support import AsyncTestCase, in_loop
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase, full_cluster
 
@@ -35,6 +37,22 @@ class BlockingTests(OutboxTestCase):
             self.timers.cancel_many(concurrency_key="x")
         self.relay()
         self.assertEqual(self.stored(), {"kept": None, "leaves": None})
+
+    def test_state_selects_among_the_timers_in_the_outbox(self):
+        for is_full in (False, True):
+            waiting = {"due": {"after": 0}, "future": {"after": 60}, "recurring": {"every": 60}}
+            self.leave_behind(self.timers.set_many, waiting)
+            with full_cluster() if is_full else nullcontext():
+                self.assertEqual(self.timers.cancel_many(state="due"), 1)
+            self.relay()
+            self.assertEqual(self.stored(), {"future": None, "recurring": None})
+        self.assertEqual(self.timers.list(state="due"), [])
+
+    def test_only_an_explicit_none_warns_and_names_the_caller(self):
+        for timers in (self.timers, self.plain):
+            timers.cancel_many()
+            timers.cancel_many(concurrency_key=None)
+            self.assertEqual([each["filename"] for each in self.flushWarnings()], [__file__])
 
     def test_trigger_follows_a_set_in_the_outbox(self):
         self.plain.set("replaced", after=3600)

@@ -17,9 +17,16 @@ from uring.cli.timer_sets import require_set
 from uring.cli.with_client import with_client
 from uring.client.jobs.timers.pausing import store_pause
 from uring.client.sync import Client
+from uring.core.recipes.timer_filters import TIMER_STATES, TimerState
 from uring.utils.runtime import threaded
 
 set_argument = click.argument("set_name", metavar="SET")
+key_filter = click.option("--concurrency-key", metavar="KEY", help="Only timers with this key.")
+state_filter = click.option(
+    "--state",
+    type=click.Choice(TIMER_STATES),
+    help="Only timers that are given up, or only one-off timers that are due and not given up.",
+)
 _OUTBOX = "Timers whose rows still wait in an outbox are not seen, and will be set later."
 
 
@@ -48,7 +55,8 @@ def resume(client: Client, settings: Settings, set_name: str) -> None:
 @click.command("cancel-many")
 @set_argument
 @click.argument("prefix", default="", type=KEY_PREFIX)
-@click.option("--concurrency-key", metavar="KEY", help="Only timers with this key.")
+@key_filter
+@state_filter
 @click.option("--dry-run", is_flag=True, help="Only count.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask first.")
 @with_client
@@ -58,6 +66,7 @@ def cancel_many(
     set_name: str,
     prefix: str,
     concurrency_key: str | None,
+    state: TimerState | None,
     dry_run: bool,
     yes: bool,
 ) -> None:
@@ -67,11 +76,12 @@ def cancel_many(
     """
     require_set(client, set_name)
     timers = client.timers(set_name)._core
+    wanted = timers._filter(prefix, concurrency_key, state)
 
     def pages(only_counts: bool) -> Iterator[int]:
         cursor: str | None = ""
         while cursor is not None:
-            page = timers._cancel_page(prefix, concurrency_key, cursor, only_counts)
+            page = timers._cancel_page(wanted, cursor, only_counts)
             count, cursor = threaded.run(page)
             yield count
 

@@ -14,7 +14,14 @@ import msgspec
 from attrs import asdict, fields_dict
 
 from uring.cli import exit_codes
-from uring.cli.commands.timer_steering import cancel_many, pause, resume, set_argument
+from uring.cli.commands.timer_steering import (
+    cancel_many,
+    key_filter,
+    pause,
+    resume,
+    set_argument,
+    state_filter,
+)
 from uring.cli.exit_codes import Stop
 from uring.cli.job_history import ALL_TRACEBACKS, show_history, traceback_text
 from uring.cli.json_input import read_document
@@ -39,6 +46,7 @@ from uring.cli.parameter_types import (
 from uring.cli.progress import warn
 from uring.cli.settings import Settings
 from uring.cli.timer_sets import (
+    Workers,
     list_timers,
     read_sets,
     read_workers,
@@ -54,6 +62,7 @@ from uring.client.jobs.timers.history_cleanup import delete_history
 from uring.client.jobs.timers.key_removal import remove_keys
 from uring.client.sync import Client
 from uring.core.recipes.due_times import find_zone
+from uring.core.recipes.timer_filters import TimerState
 from uring.core.recipes.timer_history import SetOptions, keep_of
 from uring.core.recipes.timers import Keys, Record
 from uring.utils.inputs.files import InputError
@@ -88,6 +97,8 @@ timers.add_command(cancel_many)
 @click.argument("set_name", metavar="[SET]", required=False)
 @click.argument("prefix", default="", type=KEY_PREFIX)
 @click.option("--failed", is_flag=True, help="List only timers whose last attempt failed.")
+@key_filter
+@state_filter
 @click.option("--limit", type=click.IntRange(1), metavar="N", help="List at most N timers.")
 @with_client
 def list_(
@@ -96,23 +107,28 @@ def list_(
     set_name: str | None,
     prefix: str,
     failed: bool,
+    concurrency_key: str | None,
+    state: TimerState | None,
     limit: int | None,
 ) -> None:
     """List the timers in SET whose names start with PREFIX.  Without SET, summarize all sets.
 
     Due times are in local time.  A second table shows the keys with the largest backlogs.
     """
+    is_filtered = concurrency_key is not None or state is not None
     if set_name is None:
-        if failed or limit:
-            raise click.UsageError("--failed and --limit need a SET")
+        if failed or limit or is_filtered:
+            raise click.UsageError("--failed and --limit need a SET, as do the other filters")
         _show_sets(settings, read_sets(client))
         return
     of_set = client.timers(set_name)
     unreadable: list[str] = []
-    if failed:
-        index = Keys(set_name).failed
-        named = (of_set.get(item.key.removeprefix(index)) for item in client.keys(index + prefix))
-        found = list(islice((each for each in named if each and each.error), limit))
+    if is_filtered:
+        most = None if failed else limit
+        found = of_set.list(prefix, limit=most, concurrency_key=concurrency_key, state=state)
+        found = [each for each in found if each.error or not failed][:limit]
+    elif failed:
+        found = list(islice(_failed_timers(client, set_name, prefix), limit))
     else:
         found, unreadable = list_timers(client, set_name, prefix, limit)
     if unreadable:
@@ -127,6 +143,16 @@ def list_(
         for name in unreadable:
             show_json(dict.fromkeys(fields_dict(Timer)) | {"name": name, "status": UNREADABLE})
         return
+    _show_timers(found, unreadable, workers)
+    # Backlogs can be computed only from a complete, unfiltered list.
+    if not (prefix or failed or is_filtered or len(found) + len(unreadable) == limit):
+        due = Counter(
+            it.concurrency_key for it in found if it.concurrency_key and workers.is_due(it)
+        )
+        _show_backlogs([{"name": set_name, "backlogs": workers.limits.largest(due)}])
+
+
+def _show_timers(found: list[Timer], unreadable: list[str], workers: Workers) -> None:
     heads = ["name", "when", "due", "state"]
     rows: list[list[str | None]] = [
         [it.name, _when(it), local_time(it.due.timestamp()), workers.condition(it)] for it in found
@@ -137,12 +163,13 @@ def list_(
             row.insert(1, timer.concurrency_key)
     rows += ([name, *[None] * (len(heads) - 2), UNREADABLE] for name in unreadable)
     show_table(rows, *heads)
-    # Backlogs can be computed only from a complete, unfiltered list.
-    if not (prefix or failed or len(rows) == limit):
-        due = Counter(
-            it.concurrency_key for it in found if it.concurrency_key and workers.is_due(it)
-        )
-        _show_backlogs([{"name": set_name, "backlogs": workers.limits.largest(due)}])
+
+
+def _failed_timers(client: Client, set_name: str, prefix: str) -> Iterable[Timer]:
+    of_set = client.timers(set_name)
+    index = Keys(set_name).failed
+    named = (of_set.get(item.key.removeprefix(index)) for item in client.keys(index + prefix))
+    return (each for each in named if each and each.error)
 
 
 @timers.command("show")

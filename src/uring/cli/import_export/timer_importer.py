@@ -13,12 +13,12 @@ from attrs import define, field
 
 from uring.cli.import_export.file_format import Record
 from uring.client.base import BaseClient
-from uring.client.jobs.timers.changes import OPERATIONS_MAX
 from uring.client.transactions import compare, get_op, put_op
 from uring.client.values import key_to_json
 from uring.core.recipes import timers
 from uring.core.recipes.keyed_timers import SlotInfo
 from uring.core.recipes.stored_json import Stored
+from uring.core.recipes.timer_store import OPERATIONS_MAX
 
 TIMERS_MAX = OPERATIONS_MAX // 4
 """The maximum number of timers per transaction.  Each timer needs up to four keys."""

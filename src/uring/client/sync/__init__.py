@@ -42,6 +42,7 @@ from uring.client.sync.generated import Watch as Watch
 from uring.utils.runtime.threaded import ThreadedRuntime
 
 if TYPE_CHECKING:
+    from uring.client import NO_KEY as NO_KEY
     from uring.client import AssignmentInfo as AssignmentInfo
     from uring.client import Change as Change
     from uring.client import GiveUp as GiveUp

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, Self, TypeAlias, overload
 
 from uring.client.argument_checks import CONCURRENCY, TTL_SECONDS
+from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.sync.facade import Facade, JobResult
 from uring.client.values import Data, Decoded
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from uring.client.jobs.past_run import PastRun
     from uring.client.jobs.run import Run as CoreRun
     from uring.client.jobs.schedules.schedule import Schedule as CoreSchedule
+    from uring.client.jobs.timers.filters import KeyFilter
     from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
     from uring.client.jobs.timers.timer_run import TimerRun as CoreTimerRun
     from uring.client.jobs.timers.timers import Timers as CoreTimers
@@ -45,6 +47,7 @@ if TYPE_CHECKING:
     from uring.client.watches.subscription import T
     from uring.client.watches.watch import News
     from uring.client.watches.watch import Watch as CoreWatch
+    from uring.core.recipes.timer_filters import NoKey, TimerState
 
 
 class Watch(Facade, core="uring.client.watches.watch.Watch"):
@@ -1221,14 +1224,25 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         """
         return self._wait(self._core.cancel, name)
 
-    def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+    def cancel_many(
+        self,
+        prefix: str = "",
+        *,
+        concurrency_key: KeyFilter = ANY_KEY,
+        state: TimerState | None = None,
+    ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
-        :param concurrency_key: If given, only timers with this key are deleted.
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
         """
-        return self._wait(self._core.cancel_many, prefix, concurrency_key=concurrency_key)
+        concurrency_key = warn_of_none_key(prefix, concurrency_key, state)
+        return self._wait(
+            self._core.cancel_many, prefix, concurrency_key=concurrency_key, state=state
+        )
 
     def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
@@ -1278,9 +1292,23 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         """Return the :class:`Timer` called ``name``, or None if it does not exist."""
         return self._wait(self._core.get, name)
 
-    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
-        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
-        return self._wait(self._core.list, prefix, limit=limit)
+    def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
+        """
+        return self._wait(
+            self._core.list, prefix, limit=limit, concurrency_key=concurrency_key, state=state
+        )
 
     def run(
         self,

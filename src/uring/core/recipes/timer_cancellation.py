@@ -9,14 +9,10 @@ from attrs import define, field
 
 from uring.core.recipes.timer_filters import TimerFilter
 from uring.core.recipes.timer_history import add_cancellation, keep_of
-from uring.core.recipes.timer_store import TimerStore, Versioned, get_many
+from uring.core.recipes.timer_store import OPERATIONS_MAX, TimerStore, Versioned, get_many
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull, Overloaded
 
-OPERATIONS_MAX = 124
-"""The maximum number of operations per transaction.  It leaves room for the operation that detects
-duplicate requests on etcd.
-"""
 CHARACTERS_MAX = 1 << 18
 """The maximum length of the keys and values in one transaction."""
 BATCH_SIZES = (OPERATIONS_MAX, 8, 1)

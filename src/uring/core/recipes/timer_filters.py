@@ -88,7 +88,7 @@ class TimerSearch:
         """Return at most ``limit`` timers whose names sort after ``after``."""
         indexed = await self._indexed_names(after)
         if indexed is None:
-            timers, cursor = await self._scan_records(after)
+            timers, cursor = await self._scan_records(after, limit)
         else:
             names, cursor = _cut(*indexed, max(limit, CANDIDATES_MIN))
             timers = await get_many(self.store, self.keys.timer, names)
@@ -96,9 +96,12 @@ class TimerSearch:
         names, cursor = _cut(matching, cursor, limit)
         return TimerPage({name: timers[name] for name in names}, cursor)
 
-    async def _scan_records(self, after: str) -> TimerPage:
+    async def _scan_records(self, after: str, limit: int) -> TimerPage:
         folder = self.keys.timer
-        (found,) = await self.store.scan([self._scan(folder, after, needs_values=True)])
+        scan = self._scan(folder, after, needs_values=True)
+        if not self.filter.depends_on_record:
+            scan = scan._replace(limit=limit)
+        (found,) = await self.store.scan([scan])
         timers = {key.removeprefix(folder): each for key, each in found.items.items()}
         return TimerPage(timers, _last_name(folder, found))
 

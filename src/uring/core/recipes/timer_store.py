@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
-from uring.utils.batching import batched
-
 T = TypeVar("T")
 
+OPERATIONS_MAX = 124
+"""The maximum number of operations per transaction.  It leaves room for the operation that detects
+duplicate requests on etcd.
+"""
 SCANNED_MAX = 1000
 """The maximum number of keys that one scan returns."""
 NAMES_PER_READ = 40
@@ -29,6 +31,8 @@ class Scan(NamedTuple):
     prefix: str
     after: str = ""
     needs_values: bool = False
+    limit: int | None = None
+    """The maximum number of keys, if it is not ``SCANNED_MAX``."""
 
 
 class Scanned(NamedTuple):
@@ -56,6 +60,7 @@ class TimerStore(Protocol):
 
 async def get_many(store: TimerStore, prefix: str, names: Sequence[str]) -> dict[str, Versioned]:
     """Read the key ``prefix + name`` for each name, and return the existing ones by name."""
-    batches = list(batched([prefix + name for name in names], NAMES_PER_READ))
+    keys = [prefix + name for name in names]
+    batches = [keys[at : at + NAMES_PER_READ] for at in range(0, len(keys), NAMES_PER_READ)]
     found = await store.map(store.get, batches)
     return {key.removeprefix(prefix): item for each in found for key, item in each.items()}

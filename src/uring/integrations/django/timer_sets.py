@@ -12,8 +12,11 @@ from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS
 
 from uring.client.argument_checks import TTL_SECONDS
+from uring.client.jobs.timers.filters import KeyFilter
+from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace, TimerArguments
 from uring.client.values import Data
+from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.django.backend import DjangoBackend
 from uring.integrations.django.configuration import prefixed
 from uring.integrations.django.conversions import as_aware, as_json
@@ -109,20 +112,27 @@ class TimerSet(Generic[Data]):
         rows = rows_to_cancel(timers, name)
         return change_set(timers.name, self.using, rows, partial(timers.cancel, name))
 
-    def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+    def cancel_many(
+        self,
+        prefix: str = "",
+        *,
+        concurrency_key: KeyFilter = ANY_KEY,
+        state: TimerState | None = None,
+    ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
         takes effect immediately, and includes committed timers that are still in the outbox.
         Timers that the caller's open transaction has set are cancelled in that transaction.
 
-        :param concurrency_key: If given, only timers with this key are deleted.
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
         """
+        key = warn_of_none_key(prefix, concurrency_key, state)
         timers = self._timers
-        cancelled = before_cancel_many(
-            BulkCancellation(timers, prefix, concurrency_key), self.using
-        )
-        return cancelled + timers.cancel_many(prefix, concurrency_key=concurrency_key)
+        cancelled = before_cancel_many(BulkCancellation(timers, prefix, key, state), self.using)
+        return cancelled + timers.cancel_many(prefix, concurrency_key=key, state=state)
 
     def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
@@ -177,12 +187,20 @@ class TimerSet(Generic[Data]):
         """
         return self._timers.get(name)
 
-    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
+    def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
+        ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
         """
-        return self._timers.list(prefix, limit=limit)
+        return self._timers.list(prefix, limit=limit, concurrency_key=concurrency_key, state=state)
 
     def handler(
         self,

@@ -15,13 +15,14 @@ import msgspec
 
 from uring.client.assignments.assignments import check_item_name, encode_item
 from uring.client.jobs.batching import CHARACTERS_MAX
-from uring.client.jobs.timers.changes import OPERATIONS_MAX, Changed, TimerChange
+from uring.client.jobs.timers.changes import Changed, TimerChange
 from uring.client.key_calls import KeyCalls
 from uring.client.results import Item
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.wrappers import core_of
 from uring.core.recipes.assignments import Keys
 from uring.core.recipes.due_times import Timetable
+from uring.core.recipes.timer_store import OPERATIONS_MAX
 from uring.core.recipes.timers import Record
 from uring.integrations.sql.backend import quoted
 from uring.integrations.sql.item_backend import outbox_name

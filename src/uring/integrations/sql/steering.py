@@ -11,8 +11,10 @@ from typing import Any
 
 from attrs import frozen
 
-from uring.client.argument_checks import check_text
-from uring.client.jobs.timers.records import check_concurrency_key
+from uring.client.jobs.time_travel import job_time
+from uring.client.jobs.timers.filters import KeyFilter, make_filter
+from uring.client.wrappers import core_of
+from uring.core.recipes.timer_filters import TimerFilter, TimerState
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
 from uring.integrations.sql.backend import unquoted
@@ -41,11 +43,16 @@ class Trigger:
 class BulkCancellation:
     timers: Any
     prefix: str
-    concurrency_key: str | None
+    concurrency_key: KeyFilter
+    state: TimerState | None
 
     def __attrs_post_init__(self) -> None:
-        check_text("prefix", self.prefix)
-        check_concurrency_key(self.concurrency_key)
+        self._filter()  # validates the arguments
+
+    def _filter(self) -> TimerFilter:
+        """Return the filter as of now.  A row's delay can start as late as its first relay."""
+        now = job_time(core_of(self.timers)._context)
+        return make_filter(now, self.prefix, self.concurrency_key, self.state)
 
     def selects(self, name: str) -> bool:
         return name.startswith(self.prefix)
@@ -97,8 +104,7 @@ class BulkCancellation:
         return len(names)
 
     def _matches(self, record: Record | None) -> bool:
-        key = check_concurrency_key(self.concurrency_key)
-        return record is not None and key in (None, record.concurrency_key)
+        return record is not None and self._filter().matches(record)
 
     def _cancellations(self, names: list[str]) -> list[Row]:
         return [row for name in names for row in rows_to_cancel(self.timers, name)]

@@ -16,11 +16,14 @@ from uring.client.argument_checks import TTL_SECONDS
 from uring.client.asyncio import Client
 from uring.client.health import Health
 from uring.client.jobs.run import Run
+from uring.client.jobs.timers.filters import KeyFilter
+from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.timers import Timers
 from uring.client.locks.lock import Lock
 from uring.client.values import Data
+from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.health_port import LOOPBACK
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.item_service import AssignmentOptions
@@ -306,24 +309,43 @@ class AsyncTimerSet(Generic[Data]):
         """
         return await self._make_timers().get(name)
 
-    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
+    async def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
+        ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
         """
-        return await self._make_timers().list(prefix, limit=limit)
+        return await self._make_timers().list(
+            prefix, limit=limit, concurrency_key=concurrency_key, state=state
+        )
 
-    async def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+    async def cancel_many(
+        self,
+        prefix: str = "",
+        *,
+        concurrency_key: KeyFilter = ANY_KEY,
+        state: TimerState | None = None,
+    ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
         takes effect immediately, and includes committed timers that are still in the outbox.
         Timers that the caller's open transaction has set are cancelled in that transaction.
 
-        :param concurrency_key: If given, only timers with this key are deleted.
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
         """
+        key = warn_of_none_key(prefix, concurrency_key, state)
         timers = self._make_timers()
-        return await greenlet_spawn(self._core.cancel_many, timers, prefix, concurrency_key)
+        return await greenlet_spawn(self._core.cancel_many, timers, prefix, key, state)
 
     async def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.

@@ -14,9 +14,12 @@ from sqlalchemy.orm import Session
 from uring.client import PastRun
 from uring.client.argument_checks import TTL_SECONDS
 from uring.client.health import Health
+from uring.client.jobs.timers.filters import KeyFilter
+from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.records import Replace, Timer, TimerArguments
 from uring.client.sync import Client, Lock, Run, Timers
 from uring.client.values import Data
+from uring.core.recipes.timer_filters import NoKey, TimerState
 from uring.integrations.health_port import LOOPBACK
 from uring.integrations.sql.fence_table import KEEP_DAYS
 from uring.integrations.sql.item_service import AssignmentOptions
@@ -302,23 +305,42 @@ class TimerSet(Generic[Data]):
         """
         return self._make_timers().get(name)
 
-    def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
+    def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
         """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
 
         The result does not reflect changes that are uncommitted or still in the outbox.
+        ``concurrency_key`` and ``state`` select timers as in :meth:`cancel_many`.
         """
-        return self._make_timers().list(prefix, limit=limit)
+        return self._make_timers().list(
+            prefix, limit=limit, concurrency_key=concurrency_key, state=state
+        )
 
-    def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+    def cancel_many(
+        self,
+        prefix: str = "",
+        *,
+        concurrency_key: KeyFilter = ANY_KEY,
+        state: TimerState | None = None,
+    ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so retry it after an error.  It
         takes effect immediately, and includes committed timers that are still in the outbox.
         Timers that the caller's open transaction has set are cancelled in that transaction.
 
-        :param concurrency_key: If given, only timers with this key are deleted.
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
         """
-        return self._core.cancel_many(self._make_timers(), prefix, concurrency_key)
+        key = warn_of_none_key(prefix, concurrency_key, state)
+        return self._core.cancel_many(self._make_timers(), prefix, key, state)
 
     def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.

@@ -17,8 +17,10 @@ from sqlalchemy.pool import Pool
 
 from uring.client.argument_checks import check_number, check_text
 from uring.client.health import Health
+from uring.client.jobs.timers.filters import KeyFilter
 from uring.client.jobs.timers.records import Replace
 from uring.client.wrappers import core_of
+from uring.core.recipes.timer_filters import TimerState
 from uring.integrations.sql.atomic_lock import fenced_lock
 from uring.integrations.sql.health import database_problems
 from uring.integrations.sql.item_backend import ITEM_OUTBOX, ItemBackend, item_set_name
@@ -120,14 +122,16 @@ class Core:
         self.change(timers.name, session, rows, partial(timers.cancel, name))
 
     @immediate_call()
-    def cancel_many(self, timers: Any, prefix: str, concurrency_key: str | None) -> int:
-        cancellation = BulkCancellation(timers, prefix, concurrency_key)
+    def cancel_many(
+        self, timers: Any, prefix: str, key: KeyFilter, state: TimerState | None
+    ) -> int:
+        cancellation = BulkCancellation(timers, prefix, key, state)
         outbox = self._with_caller(self.outbox)
         cancelled = 0
         if not is_known_empty(outbox, timers.name, cancellation.selects):
             cancelled += cancellation.prepare(outbox, outbox.access())
             cancelled += cancellation.cancel_uncommitted(outbox)
-        count: int = self.backend.wait(timers.cancel_many(prefix, concurrency_key=concurrency_key))
+        count: int = self.backend.wait(timers.cancel_many(prefix, concurrency_key=key, state=state))
         return cancelled + count
 
     @immediate_call()

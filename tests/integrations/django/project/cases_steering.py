@@ -21,6 +21,13 @@ class CancelManyTests(cases_outbox.OutboxTestCase):
         cases_outbox.relay()
         self.assertEqual(cases_outbox.stored(), {"b": None})
 
+    def test_state_selects_among_the_timers_of_the_open_transaction(self):
+        with transaction.atomic():
+            reminders.set_many({"due": {"after": 0}, "future": {"after": 60}})
+            self.assertEqual(reminders.cancel_many(state="due"), 1)
+        self.assertEqual(cases_outbox.stored(), {"future": None})
+        self.assertEqual(reminders.list(state="due"), [])
+
     def test_open_transaction_does_not_relay_its_own_timers(self):
         reminders.set("a/old", after=60)
         with suppress(KeyError), transaction.atomic():

@@ -20,6 +20,7 @@ from uring.client.results import Item, parse_txn
 from uring.client.transactions import compare, delete_op, get_op, holds, put_op
 from uring.client.transport.json_text import encode_trusted
 from uring.core.recipes.timer_history import add_cancellation, keep_of
+from uring.core.recipes.timer_store import OPERATIONS_MAX
 from uring.core.recipes.timers import ClaimInfo, Keys, Record
 from uring.errors import DiskFull, UringError
 from uring.utils.batching import batched
@@ -27,10 +28,6 @@ from uring.utils.runtime.base import Task
 
 CONFLICTS_MAX = 3
 """After this many conflicts, a timer is overwritten without regard to its current state."""
-OPERATIONS_MAX = 124
-"""The maximum number of operations per transaction.  It leaves room for the operation that detects
-duplicate requests on etcd.
-"""
 BULK_BATCH = OPERATIONS_MAX // 2
 """The number of new timers that a bulk change puts in one transaction."""
 BULK_WINDOW = 8
@@ -103,19 +100,6 @@ class TimerChange:
             following = old.timetable.after(old.begin(claim.started).due)
             return replace(new, due=following, start=following)
         return new
-
-
-@frozen
-class KeyCancellation(TimerChange):
-    """A cancellation that applies only if the timer still has this concurrency key."""
-
-    concurrency_key: str = ""
-
-    def overwrites(self, old: Record | None) -> bool:
-        return old is not None and old.concurrency_key == self.concurrency_key
-
-    def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
-        return None if self.overwrites(old) else old
 
 
 @frozen

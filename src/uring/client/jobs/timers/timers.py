@@ -16,6 +16,7 @@ from uring.client.argument_checks import (
     check_text,
     check_ttl,
 )
+from uring.client.context import process_name
 from uring.client.data_types import DataType
 from uring.client.errors import InvalidType, InvalidValue
 from uring.client.jobs.backoff import Backoff, check_delay
@@ -27,7 +28,6 @@ from uring.client.jobs.time_arguments import now_ms
 from uring.client.jobs.time_travel import job_time
 from uring.client.jobs.timers.changes import (
     Changed,
-    KeyCancellation,
     TimerChange,
     TimerRetry,
     TimerTrigger,
@@ -35,18 +35,20 @@ from uring.client.jobs.timers.changes import (
     change_timers,
     name_unconfirmed,
 )
+from uring.client.jobs.timers.filters import KeyFilter, make_filter
 from uring.client.jobs.timers.history import read_history, store_keep
 from uring.client.jobs.timers.limits import Limits
+from uring.client.jobs.timers.none_key import ANY_KEY, warn_of_none_key
 from uring.client.jobs.timers.pausing import pause_set
 from uring.client.jobs.timers.records import (
     Replace,
     Timer,
     TimerArguments,
     as_timer,
-    check_concurrency_key,
     check_replace,
     make_record,
 )
+from uring.client.jobs.timers.store import ClientStore
 from uring.client.jobs.timers.timer_run import TimerRun
 from uring.client.jobs.timers.worker import TimerWorker
 from uring.client.jobs.tracing import current_trace
@@ -55,6 +57,9 @@ from uring.client.rate_limits.rate_limit import RateLimit
 from uring.client.transactions import delete_op
 from uring.client.values import Data
 from uring.core.recipes.keyed_timers import PERIOD_MS
+from uring.core.recipes.timer_cancellation import Cancellation
+from uring.core.recipes.timer_filters import NoKey, TimerFilter, TimerSearch, TimerState
+from uring.core.recipes.timer_store import SCANNED_MAX
 from uring.core.recipes.timers import NAME_BYTES_MAX, SET_NAME_BYTES_MAX, Keys, Record
 from uring.errors import UringError
 
@@ -174,40 +179,51 @@ class Timers(Service, Generic[Data]):
         """
         return (await self._change(TimerChange(_check_name(name), None))).existed
 
-    async def cancel_many(self, prefix: str = "", *, concurrency_key: str | None = None) -> int:
+    async def cancel_many(
+        self,
+        prefix: str = "",
+        *,
+        concurrency_key: KeyFilter = ANY_KEY,
+        state: TimerState | None = None,
+    ) -> int:
         """Delete all timers whose names start with ``prefix``, and return their count.
 
         Running jobs are not interrupted.  The call is not atomic, so repeat it after an error.
 
-        :param concurrency_key: If given, only timers with this key are deleted.
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
         """
+        key = warn_of_none_key(prefix, concurrency_key, state)
+        wanted = self._filter(prefix, key, state)
         cursor: str | None = ""
         total = 0
         while cursor is not None:
-            count, cursor = await self._cancel_page(prefix, concurrency_key, cursor)
+            count, cursor = await self._cancel_page(wanted, cursor)
             total += count
         return total
 
+    def _filter(self, prefix: str, key: KeyFilter, state: TimerState | None) -> TimerFilter:
+        return make_filter(job_time(self._context), prefix, key, state)
+
+    @property
+    def _store(self) -> ClientStore:
+        return ClientStore(self._context.calls, self._runtime)
+
     async def _cancel_page(
-        self, prefix: str, concurrency_key: str | None, cursor: str, only_counts: bool = False
+        self, wanted: TimerFilter, cursor: str, only_counts: bool = False
     ) -> tuple[int, str | None]:
         """Cancel one page of timers, and return their count and the next page's cursor.
 
         If ``only_counts`` is True, the timers are counted but not cancelled.
         """
-        key = check_concurrency_key(concurrency_key)
-        folder = self._keys.timer
-        page = await self._context.calls.page(folder + check_text("prefix", prefix), cursor, 1000)
-        cancellation = TimerChange if key is None else partial(KeyCancellation, concurrency_key=key)
-        changes = [
-            cancellation(item.key.removeprefix(folder), None)
-            for item in page.items
-            if key is None or getattr(Record.of(item), "concurrency_key", None) == key
-        ]
+        page = await TimerSearch(self._store, self._keys, wanted).page(cursor, SCANNED_MAX)
         if only_counts:
-            return len(changes), page.cursor
-        done = await self._apply(changes)
-        return sum(each.existed and each.stored is None for each in done), page.cursor
+            return len(page.timers), page.cursor
+        await store_keep(self._context, self._keys, self._keep)
+        now = now_ms(self._context)
+        cancellation = Cancellation(self._store, self._keys, wanted, process_name(), now)
+        return await cancellation.cancel(page.timers), page.cursor
 
     async def trigger(self, name: str) -> bool:
         """Make the timer ``name`` due now, and return whether it exists.
@@ -282,21 +298,32 @@ class Timers(Service, Generic[Data]):
         record = None if value is None else Record.decode(value)
         return None if record is None else as_timer(name, record, self._data_type)
 
-    async def list(self, prefix: str = "", *, limit: int | None = None) -> list[Timer[Data]]:
-        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name."""
+    async def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        concurrency_key: str | NoKey | None = None,
+        state: TimerState | None = None,
+    ) -> list[Timer[Data]]:
+        """Return up to ``limit`` timers whose names start with ``prefix``, sorted by name.
+
+        :param concurrency_key: Only timers with this key, or with ``NO_KEY`` those without one.
+        :param state: Only timers that are "given_up", or only those that are "due": one-off timers
+            whose due time has passed, also if they are running or retrying.
+        """
         most = None if limit is None else check_number("limit", limit, 1)
-        prefix = self._keys.timer + check_text("prefix", prefix)
-        cursor = None
+        search = TimerSearch(self._store, self._keys, self._filter(prefix, concurrency_key, state))
+        cursor = ""
         found = []
         while True:
-            page = await self._context.calls.page(prefix, cursor, min(most or 1000, 1000))
-            for item in page.items:
-                if (record := Record.decode(item.value)) is not None:
-                    name = item.key.removeprefix(self._keys.timer)
+            page = await search.page(cursor, min(most or SCANNED_MAX, SCANNED_MAX))
+            for name, item in page.timers.items():
+                if (record := Record.of(item)) is not None:
                     found.append(as_timer(name, record, self._data_type))
-            cursor = page.cursor
-            if cursor is None or (most is not None and len(found) >= most):
+            if page.cursor is None or (most is not None and len(found) >= most):
                 return found[:most]
+            cursor = page.cursor
 
     # -- running ---------------------------------------------------------------------------------
 
