@@ -217,8 +217,8 @@ class Scene:
         await page.click("#set-actions button")
         yield "-pause"
         await page.click("#confirm-no")
-        await page.type("#cancel-key", "tenant/7")
-        await page.click("#cancel-action button")
+        await page.click("[aria-label='Show due timers with the key tenant/7']")
+        await page.click("[aria-label^='Cancel due timers']")
         await page.until("document.getElementById('confirm').open")
         yield "-cancel"
         await page.click("#confirm-no")

@@ -59,6 +59,12 @@ class BrowserTestCase(ProcessTestCase):
             await page.until(f"{text}.includes({json.dumps(part)})")
         return str(await page.evaluate(text))
 
+    async def until_names(self, page: Page, selector: str, names: list[str]) -> None:
+        """Wait until the first column of the tables in an element shows exactly ``names``."""
+        links = f"[...document.querySelectorAll('{selector} td:first-child')]"
+        found = f"JSON.stringify({links}.map((each) => each.innerText))"
+        await page.until(f"{found} === JSON.stringify({json.dumps(names)})")
+
     def client(self, address: str, token: str | None = None) -> Client:
         """Return a client that is closed with the test."""
         client = Client(address, token=token)

@@ -1,7 +1,5 @@
 """The dashboard's page for jobs answers what happened to a job, and lets an operator steer it."""
 
-import json
-
 from tests.end_to_end.browsing import EVIL, PHONE, BrowserTestCase
 from tests.selection import slow
 from tests.support.job_keys import schedule_keys, timer_keys
@@ -24,11 +22,6 @@ class JobPageTests(BrowserTestCase):
     async def store(self, client, *all_keys):
         for keys in all_keys:
             await client.txn(then=[put_op(*each) for each in keys.items()])
-
-    async def until_names(self, page, selector, names):
-        links = f"[...document.querySelectorAll('{selector} td:first-child')]"
-        found = f"JSON.stringify({links}.map((each) => each.innerText))"
-        await page.until(f"{found} === JSON.stringify({json.dumps(names)})")
 
     async def tab_to(self, page, text):
         """Press Tab until the control with this text has the focus, and then Enter."""
@@ -112,7 +105,9 @@ class JobPageTests(BrowserTestCase):
 
         await page.click("#job-states [value=paused]")
         await self.until_names(page, "#job-schedule-list", ["stock"])
-        await page.click("#job-states [value=failed]")
+        await page.click("#job-states [value='']")
+        await page.click("[aria-label='2 failed in mail']")
+        await self.until_in(page, "#job-states [aria-pressed=true]", "Failed")
         await self.until_names(page, "#job-timer-list", ["x/1", "x/2"])
         await page.click("#job-timer-list [aria-label^='Retry all failed']")
         await self.until_in(page, "#confirm", "Retry 2 timers of mail?")

@@ -6,6 +6,20 @@ from tests.support.job_keys import timer_keys
 from uring.client.transactions import put_op
 from uring.core.recipes.timers import Keys, WorkerInfo
 
+CANCEL = "#job-timer-list [aria-label^='Cancel']"
+GIVEN_UP = {"error": "OSError: no route", "failed": True, "attempts": 1}
+REFUSE_STATE = """(() => {
+  const send = fetch;
+  window.bodies = [];
+  window.fetch = (path, options) => {
+    if (!path.endsWith("/cancel-many")) return send(path, options);
+    const body = JSON.parse(options.body);
+    bodies.push(body);
+    if (!body.state) return send(path, options);
+    return new Response('{"detail": "unknown field `state`"}', { status: 400 });
+  };
+})()"""
+"""Makes the node answer like one that is too old to cancel by state."""
 TRACEBACK = """Traceback (most recent call last):
   File "/env/site-packages/shop/jobs.py", line 3, in deliver
     post(run)
@@ -46,6 +60,11 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#confirm", *parts)
         await page.click("#confirm-yes")
 
+    async def click_cancel(self, page):
+        """Click by script, because the button moves when the panels above it have loaded."""
+        found = f'document.querySelector("{CANCEL}")'
+        await page.until(f"({found}?.click(), {found} !== null)")
+
     async def waiting(self, set_name):
         return {each.name for each in await self.node.timers(set_name).list()}
 
@@ -66,8 +85,8 @@ class SetPageTests(BrowserTestCase):
         await page.click("#set-actions [aria-label='Pause webhooks']")
         await self.confirm(page, "Pause the timers of webhooks?", "Back")
         await self.until_in(page, "#one-set", "This set was paused at", "1 due timer waits")
-        await page.type("#cancel-prefix", "tenant/7/")
-        await page.click("#cancel-action button")
+        await page.type("#job-search", "tenant/7/")
+        await page.click(CANCEL)
         await self.confirm(page, "Cancel 450 timers of webhooks", "tenant/7/", "outbox")
         await self.until_in(page, "#toast", "450 timers are cancelled.")
         await page.click("#set-actions [aria-label='Resume webhooks']")
@@ -84,16 +103,16 @@ class SetPageTests(BrowserTestCase):
         page = await self.opened(self.address)
         await page.look_like(*PHONE)
         await page.evaluate("location.hash = '#jobs?set=mail'")
-        await page.click("#cancel-action button")
+        await self.click_cancel(page)
         await self.until_in(page, "#confirm", "Cancel 2 timers", "all timers of the set", "Back")
         await page.click("#confirm-no")
-        await page.type("#cancel-key", EVIL)
-        await page.click("#cancel-action button")
+        await page.type("#job-key", EVIL)
+        await self.until_names(page, "#job-timer-list", ["a"])
+        await self.click_cancel(page)
         await self.confirm(page, "Cancel 1 timer of mail", EVIL)
         await self.until_in(page, "#toast", "1 timer is cancelled.")
         self.assertEqual(await self.waiting("mail"), {"b"})
-        await page.click("#cancel-action button")
-        await self.until_in(page, "#toast", "No timer matches.")
+        await self.until_in(page, "#job-timer-list", "No timer matches.")
         self.assertEqual(await page.evaluate("document.images.length"), 0)
         self.assertEqual(await page.evaluate("document.documentElement.scrollWidth"), PHONE[0])
 
@@ -105,10 +124,85 @@ class SetPageTests(BrowserTestCase):
         await self.until_in(page, "#job-timer-list", "b/1")
         await page.type("#job-search", "a/")
         await page.until("!document.getElementById('job-timer-list').innerText.includes('b/1')")
-        await page.click("#cancel-action button")
+        await self.click_cancel(page)
         await self.confirm(page, "of mail")
         await self.until_in(page, "#toast", "cancelled.")
         self.assertEqual(await self.waiting("mail"), {"b/1"})
+
+    async def test_a_backlog_is_listed_and_cancelled_without_the_other_timers_of_its_key(self):
+        await self.start_node()
+        backlog = [f"hook/{number:03}" for number in range(250)]
+        tenant = {"concurrency_key": "tenant/7"}
+        await self.node.timers("mail").set_many({name: {"after": 0, **tenant} for name in backlog})
+        await self.store(
+            timer_keys("mail", "broken", -60, **tenant, **GIVEN_UP),
+            timer_keys("mail", "digest", -60, every=3_600_000, **tenant),
+            timer_keys("mail", "renewal", 3600, **tenant),
+            timer_keys("mail", "another", -60, concurrency_key="tenant/70"),
+        )
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs'")
+        await self.until_in(page, "#job-timer-list", "hook/000")
+        await page.click("[aria-label='Show due timers with the key tenant/7']")
+        await self.until_names(page, "#job-timer-list", backlog[:50])
+        await self.click_cancel(page)
+        await self.confirm(page, "Cancel 250 due timers of mail", "tenant/7")
+        await self.until_in(page, "#toast", "250 timers are cancelled.")
+        self.assertEqual(await self.waiting("mail"), {"another", "broken", "digest", "renewal"})
+        await page.click("#job-states [value='']")
+        await self.until_names(page, "#job-timer-list", ["broken", "digest", "renewal"])
+
+    async def test_cancelling_given_up_timers_spares_the_others(self):
+        await self.start_node()
+        await self.store(
+            timer_keys("mail", "hopeless", -60, **GIVEN_UP),
+            timer_keys("mail", "hopeful", 600, error="OSError: no route", attempts=1),
+            timer_keys("mail", "late", -60),
+        )
+        page = await self.opened(self.address)
+        await page.evaluate("location.hash = '#jobs?show=timers&state=given_up'")
+        await self.until_names(page, "#job-timer-list", ["hopeless"])
+        await self.click_cancel(page)
+        await self.confirm(page, "Cancel 1 given-up timer of mail?")
+        await self.until_in(page, "#toast", "1 timer is cancelled.")
+        self.assertEqual(await self.waiting("mail"), {"hopeful", "late"})
+
+    async def test_no_bulk_action_is_offered_that_would_ignore_a_filter(self):
+        await self.start_node()
+        failure = {"error": "OSError: no route", "attempts": 1, "concurrency_key": "k"}
+        await self.store(
+            timer_keys("mail", "a/1", -600, **failure), timer_keys("mail", "a/2", 600, **failure)
+        )
+        page = await self.opened(self.address)
+        buttons = "[...document.querySelectorAll('.found .head button')].map((e) => e.innerText)"
+        for filters, expected in {
+            "q=a/": ["Retry matching failed", "Cancel timers …"],
+            "q=a/&key=k": ["Cancel timers …"],
+            "q=a/&state=due": ["Cancel due timers …"],
+            "q=a/&state=waiting": [],
+            "q=a/&within=1": [],
+            "q=/1": [],
+            "state=late": [],
+            "state=retrying": [],
+            "state=failed": ["Retry all failed"],
+            "state=failed&key=k": [],
+        }.items():
+            await page.evaluate("location.hash = '#jobs?set=mail&q=nothing'")
+            await self.until_in(page, "#job-timer-list", "No timer matches.")
+            await page.evaluate(f"location.hash = '#jobs?set=mail&{filters}'")
+            await self.until_in(page, "#job-timer-list", "a/1")
+            self.assertEqual(await page.evaluate(buttons), expected, filters)
+
+    async def test_a_refused_filter_is_reported_and_never_dropped(self):
+        await self.start_node()
+        await self.store(timer_keys("mail", "a", -60))
+        page = await self.opened(self.address)
+        await page.evaluate(REFUSE_STATE)
+        await page.evaluate("location.hash = '#jobs?show=timers&state=due'")
+        await self.click_cancel(page)
+        await self.until_in(page, "#toast", "Not done: unknown field `state`")
+        self.assertEqual(await page.evaluate("bodies.map((each) => each.state)"), ["due"])
+        self.assertEqual(await self.waiting("mail"), {"a"})
 
     async def test_a_pause_names_the_workers_that_ignore_it(self):
         await self.start_node()
@@ -183,7 +277,8 @@ class SetPageTests(BrowserTestCase):
         await page.type("#token", token)
         await page.press_enter()
         await page.evaluate("location.hash = '#jobs?set=mail'")
-        await page.until("document.querySelectorAll('#one-set [aria-disabled]').length === 2")
+        await page.until("document.querySelector('#set-actions [aria-disabled]') !== null")
+        await page.until("document.querySelector('.found .head [aria-disabled]') !== null")
 
     async def test_a_misspelt_set_is_reported_and_the_badge_leads_to_the_problem(self):
         await self.start_node()

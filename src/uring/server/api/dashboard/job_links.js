@@ -1,7 +1,7 @@
 // URLs for the jobs page. They include the search and the selected job, so that users can share them.
 
 const HASH = "#jobs";
-const FIELDS = ["show", "set", "q", "within", "state", "schedule", "timer"];
+const FIELDS = ["show", "set", "q", "within", "key", "state", "schedule", "timer"];
 
 export const isOnJobs = () => location.hash.split("?")[0] === HASH;
 

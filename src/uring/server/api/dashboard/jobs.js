@@ -10,7 +10,10 @@ import "./timer_sets.js";
 import { timerPanel } from "./timers.js";
 
 const KINDS = ["", "schedules", "timers"];
-const STATES = ["", "waiting", "running", "limited", "late", "failed", "retrying", "given_up", "paused", "succeeded", "cancelled"];
+const STATES = ["", "waiting", "due", "running", "retrying", "given_up", "paused", "succeeded", "cancelled"];
+// The counts of a set link to these states. Each overlaps with those above, so it has a button only while it
+// is selected.
+const LINKED_STATES = ["limited", "late", "failed"];
 let shownPage = "";
 
 // Use replaceState so that typing and filtering don't add entries to the browser history.
@@ -25,10 +28,12 @@ function drawChoices(id, label, values, chosen, choose) {
 }
 
 function drawSearch() {
-  const { show, set, q, state } = route();
+  const { show, set, q, key, state } = route();
+  const states = LINKED_STATES.includes(state) ? [...STATES, state] : STATES;
   if ($("job-search").value !== q) $("job-search").value = q;
+  if ($("job-key").value !== key) $("job-key").value = key;
   drawChoices("job-kinds", "Show", KINDS, set ? "timers" : show, (value) => search({ show: value, set: "" }));
-  drawChoices("job-states", "State", STATES, state, (value) => search({ state: value }));
+  drawChoices("job-states", "State", states, state, (value) => search({ state: value }));
   $("job-back").href = location.hash;
 }
 
@@ -53,5 +58,6 @@ function follow() {
 }
 
 $("job-search").addEventListener("input", ({ target }) => search({ q: target.value }));
+$("job-key").addEventListener("input", ({ target }) => search({ key: target.value }));
 addEventListener("hashchange", follow);
 follow();

@@ -10,6 +10,7 @@ const PAGE = 50, PAGE_BESIDE_TIMERS = 8;
 const FILTERS = {
   waiting: ({ running, paused }) => !running && !paused,
   running: ({ running }) => running,
+  due: ({ overdue }) => overdue,
   late: ({ overdue }) => overdue,
   failed: ({ last, crashing }) => last?.error || crashing,
   retrying: ({ retry_at: retryAt, paused }) => retryAt && !paused,
@@ -36,10 +37,11 @@ function row(schedule) {
 
 function draw(data, panel) {
   if (view() !== "list") return;
-  const { show, set, q, state } = route(), root = $("job-schedules");
+  const { show, set, q, key, state } = route(), root = $("job-schedules");
   if (pagedLink !== location.hash) [page, pagedLink] = [0, location.hash];
   const isWanted = Object.hasOwn(FILTERS, state) ? FILTERS[state] : () => true;
-  const found = inOrder((data ?? []).filter((each) => each.name.toLowerCase().includes(q.toLowerCase()) && isWanted(each)));
+  const candidates = key ? [] : data ?? []; // schedules have no concurrency key
+  const found = inOrder(candidates.filter((each) => each.name.toLowerCase().includes(q.toLowerCase()) && isWanted(each)));
   const size = show ? PAGE : PAGE_BESIDE_TIMERS, pages = Math.ceil(found.length / size);
   page = Math.max(0, Math.min(page, pages - 1));
   const turn = (step) => () => { page += step; panel.redraw(); };

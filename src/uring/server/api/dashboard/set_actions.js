@@ -8,6 +8,12 @@ import { read } from "./requests.js";
 const KEEP_OPEN = "Keep this tab open until it has finished.";
 const OUTBOX = "Timers that are still in an application's outbox are not seen, and will run.";
 const FAILED_PAGE = 200;
+// The state filters that cancel-many supports, and how the confirmation describes the timers that each selects.
+const CANCELLABLE = {
+  "": { noun: "timer", scope: "This includes recurring and future timers." },
+  due: { noun: "due timer", scope: "Recurring, future and given-up timers stay." },
+  given_up: { noun: "given-up timer", scope: "Timers in other states stay." },
+};
 
 export const ignoredText = (processes) => `These workers are too old to pause, and continue to run timers: ${listed(processes)}. Stop or upgrade them.`;
 
@@ -41,7 +47,7 @@ async function countPages(request, progress) {
 }
 
 // A bulk action counts the affected timers, asks for confirmation, and then shows its progress.
-function bulkAction({ countPage, changePage, verb, past, chosen, effect, absence }) {
+function bulkAction({ countPage, changePage, verb, past, noun = "timer", chosen, effect, absence }) {
   return async (progress) => {
     const total = await countPages(countPage, (count) => progress(`Counting the timers: ${whole(count)} …`));
     if (!total) return { obstacle: absence };
@@ -58,23 +64,24 @@ function bulkAction({ countPage, changePage, verb, past, chosen, effect, absence
         throw error;
       }
     }
-    return { label: `${verb} ${counted(total, "timer")}`, question: `${verb} ${counted(total, "timer")} ${chosen}?`, effect: `${effect} ${KEEP_OPEN}`, send };
+    return { label: `${verb} ${counted(total, "timer")}`, question: `${verb} ${counted(total, noun)} ${chosen}?`, effect: `${effect} ${KEEP_OPEN}`, send };
   };
 }
 
-// choose() is called on each click, and returns the prefix and concurrency key of the timers to cancel.
-export function cancelManyButton(panel, set, subject, choose) {
-  function prepare(progress) {
-    const { prefix = "", key } = choose();
-    const request = (more) => post(setPath(set, "cancel-many"), { prefix, concurrency_key: key || undefined, ...more });
-    const conditions = [key && `with the concurrency key “${shortened(key)}”`, beginning(prefix)].filter(Boolean);
-    return bulkAction({
-      countPage: (cursor) => request({ cursor, dry_run: true }), changePage: (cursor) => request({ cursor }),
-      verb: "Cancel", past: "cancelled", chosen: [`of ${shortened(set)}`, ...conditions].join(" "), absence: `No timer matches. ${OUTBOX}`,
-      effect: `${conditions.length ? "They" : "These are all timers of the set. They"} are deleted with their data, whatever their state. Running jobs continue, and are not retried. ${OUTBOX}`,
-    })(progress);
-  }
-  return setButton(panel, set, { label: "Cancel timers …", subject, prepare });
+export const canCancelMany = (state) => Object.hasOwn(CANCELLABLE, state);
+
+export function cancelManyButton(panel, set, { prefix, key, state }) {
+  const { noun, scope } = CANCELLABLE[state];
+  const filters = { prefix, concurrency_key: key || undefined, state: state || undefined };
+  const request = (more) => post(setPath(set, "cancel-many"), { ...filters, ...more });
+  const chosen = [`of ${shortened(set)}`, key && `with the concurrency key “${shortened(key)}”`, beginning(prefix)].filter(Boolean).join(" ");
+  const extent = prefix || key || state ? "The matching timers on all pages" : "These are all timers of the set. They";
+  const prepare = bulkAction({
+    countPage: (cursor) => request({ cursor, dry_run: true }), changePage: (cursor) => request({ cursor }),
+    verb: "Cancel", past: "cancelled", noun, chosen, absence: `No timer matches. ${OUTBOX}`,
+    effect: `${extent} are deleted with their data. ${scope} Running jobs continue, and are not retried. ${OUTBOX}`,
+  });
+  return setButton(panel, set, { label: `Cancel ${noun}s …`, subject: chosen, prepare });
 }
 
 export function retryFailedButton(panel, set, prefix) {

@@ -7,7 +7,7 @@ import { pager, stateTag, table, timetable, when } from "./job_parts.js";
 import { $, clipped, element, empty, having, link, update } from "./page.js";
 import { Panel } from "./panels.js";
 import { look, read } from "./requests.js";
-import { retryFailedButton } from "./set_actions.js";
+import { canCancelMany, cancelManyButton, retryFailedButton } from "./set_actions.js";
 import { timerPanel } from "./timers.js";
 
 const PAGE = 50, PAGE_OF_EACH_SET = 10;
@@ -23,11 +23,11 @@ const allSets = () => (timerPanel.data ?? []).toSorted((one, other) => byName(on
 // Returns the sets to search. If there are several sets and no search or filter, the user must select one
 // first.
 function wantedSets() {
-  const { show, set, q, state } = route(), all = allSets();
+  const { show, set, q, key, state } = route(), all = allSets();
   // If not all sets can be searched, skip those that have no timers in this state according to the summary.
   const names = all.filter((each) => all.length <= SEARCHED_SETS_MAX || (each[state] ?? true)).map(({ name }) => name);
   if (view() !== "list" || show === "schedules") return [];
-  return set ? [set] : q || state || names.length === 1 ? names : [];
+  return set ? [set] : q || key || state || names.length === 1 ? names : [];
 }
 
 const searchedSets = () => wantedSets().slice(0, SEARCHED_SETS_MAX);
@@ -39,11 +39,15 @@ function question() {
   return JSON.stringify([location.hash, searchedSets(), cursors]);
 }
 
+// Whether the node may have to read many timers to find a few that match.
+const isScan = (within) => within || route().key || route().state === "due";
+
 // Filling one page may take several requests, because the node scans a limited number of keys per request.
 async function readPage(set, cursor, size, within, asked) {
-  const { q, state } = route(), timers = [], deadline = Date.now() + (within ? SCAN_MS : SEARCH_MS);
+  const { q, key, state } = route(), timers = [], deadline = Date.now() + (isScan(within) ? SCAN_MS : SEARCH_MS);
   do {
     const query = new URLSearchParams({ [within ? "contains" : "prefix"]: q, state: state || "all", cursor, limit: size - timers.length });
+    if (key) query.set("concurrency_key", key);
     const page = await read(`${setPath(set, "list")}?${query}`);
     timers.push(...page.timers);
     cursor = page.cursor;
@@ -71,7 +75,7 @@ async function readPages() {
     pages = await readAll();
   }
   pagesWithin = within;
-  listPanel.everyMs = within && Date.now() - began > SEARCH_MS * 2 ? EVERY_MS_OF_A_SCAN : EVERY_MS;
+  listPanel.everyMs = isScan(within) && Date.now() - began > SEARCH_MS * 2 ? EVERY_MS_OF_A_SCAN : EVERY_MS;
   return { asked, within, pages };
 }
 
@@ -86,12 +90,25 @@ function timerRow(set, timer) {
   return [name, link(jobsLink({ set, timer: name }), name), stateTag(status), timer.due !== null && timetable(timer), next && when(next), latest && when(latest.started), result(timer)];
 }
 
-function drawPage({ set, timers, cursor, isFull }, isSingle, within) {
-  const { q, state } = route();
+// A bulk action is offered only if its request supports all of the list's filters, so that it cannot change
+// timers that the list hides.
+function bulkButtons({ set, timers, cursor }, within) {
+  if (within) return [];
+  const { q, key, state } = route();
+  const hasFailed = state === "failed" ? timers.length > 0 : !state && q && timers.some((each) => each.can_retry);
+  const hasTimers = cursor || timers.some((each) => each.exists);
+  return [
+    hasFailed && !key && retryFailedButton(listPanel, set, q),
+    hasTimers && canCancelMany(state) && cancelManyButton(listPanel, set, { prefix: q, key, state }),
+  ];
+}
+
+function drawPage(page, isSingle, within) {
+  const { set, timers, cursor, isFull } = page;
   const turn = (change) => () => { change(); listPanel.redraw(); listPanel.refresh(); };
-  const hasFailed = !within && (state === "failed" ? timers.length : state !== "retrying" && state !== "given_up" && q && timers.some((each) => each.can_retry));
+  const heading = having(element("h4", "clip", route().set ? `Timers of ${set}` : link(jobsLink({ set }), set)), { title: set });
   const made = element("div", "found",
-    element("div", "head", having(element("h4", "clip", route().set ? `Timers of ${set}` : link(jobsLink({ set }), set)), { title: set }), hasFailed && retryFailedButton(listPanel, set, q)),
+    element("div", "head", heading, element("p", "actions", ...bulkButtons(page, within))),
     table(`Timers of ${set}`, ["Name", "State", "When", "Next run", "Last event", "Result"], timers.map((timer) => timerRow(set, timer))),
     cursor && !isFull && element("p", "empty", "Only a part of this set has been searched."),
     isSingle ? pager("timers", `Page ${cursors.length}`, cursors.length > 1 && turn(() => cursors.pop()), cursor && turn(() => cursors.push(cursor)))

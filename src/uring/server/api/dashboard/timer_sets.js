@@ -3,15 +3,13 @@
 import { counted, shortened, timeOf, whole } from "./formats.js";
 import { jobsLink, route, view } from "./job_links.js";
 import { stateTag, table } from "./job_parts.js";
-import { $, button, clipped, element, having, icon, link, update, write } from "./page.js";
-import { cancelManyButton, ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
+import { $, button, element, having, icon, link, update, write } from "./page.js";
+import { ignoredText, pauseButton, retryFailedButton } from "./set_actions.js";
 import { sparkline, timerCharts } from "./timer_charts.js";
 import { byUrgency, latenessOf, timerPanel } from "./timers.js";
 
 // Maps each column heading to its count field, which is also the state filter that lists those timers.
-const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up" };
-let shownSet = "";
-let shownSearch = "";
+const COUNTS = { Waiting: "waiting", Running: "running", Limited: "limited", Late: "late", Retrying: "retrying", "Given up": "given_up", Failed: "failed" };
 
 const ROWS = 200; // drawing thousands of rows at once would freeze the page
 let rowsShown = ROWS;
@@ -27,8 +25,9 @@ function setRow(set, place) {
 }
 
 function backlogRows({ name, backlogs = [] }) {
-  const cancel = (key) => cancelManyButton(timerPanel, name, `with the key ${shortened(key)}`, () => ({ key }));
-  return backlogs.map(({ key, due, running }) => [`${name}/${key}`, clipped(null, key), name, whole(due), whole(running), cancel(key)]);
+  const allLink = (key) => having(link(jobsLink({ set: name, key }), shortened(key)), { title: key });
+  const dueLink = (key) => having(link(jobsLink({ set: name, key, state: "due" }), "Show due timers"), { "aria-label": `Show due timers with the key ${shortened(key)}` });
+  return backlogs.map(({ key, due, running }) => [`${name}/${key}`, allLink(key), name, whole(due), whole(running), dueLink(key)]);
 }
 
 const notice = (text, isIntended) => text && element("p", isIntended ? "notice intended" : "notice", icon(isIntended ? "pause" : "warn"), element("span", null, text));
@@ -38,21 +37,10 @@ function pauseText({ pause, held }) {
   return `This set ${origin}. ${counted(held, "due timer waits", "due timers wait")} until you resume it.`;
 }
 
-// Prefills the form's prefix with the search text, so that it doesn't cancel timers that the search hides.
-function fillCancelForm(name, search) {
-  if (name === shownSet && search === shownSearch) return;
-  if (name !== shownSet) $("cancel-many").reset();
-  $("cancel-prefix").value = search;
-  shownSet = name;
-  shownSearch = search;
-}
-
-function drawChosen(set, search) {
+function drawChosen(set) {
   $("one-set").hidden = !set;
   if (!set) return;
-  fillCancelForm(set.name, search);
   const ignoredBy = set.pause?.ignored_by ?? [];
-  const chosen = () => ({ prefix: $("cancel-prefix").value, key: $("cancel-key").value });
   write("h-set", set.name);
   update($("set-state"), set.paused && stateTag("paused"));
   update($("set-actions"), pauseButton(timerPanel, set));
@@ -61,16 +49,15 @@ function drawChosen(set, search) {
     notice(ignoredBy.length > 0 && ignoredText(ignoredBy)),
     notice(latenessOf(set)));
   update($("set-charts"), timerCharts(set.name, redraw));
-  update($("cancel-action"), cancelManyButton(timerPanel, set.name, `of ${shortened(set.name)}`, chosen));
 }
 
 function draw(data, panel) {
   if (view() !== "list") return;
-  const { show, set, q, state } = route(), all = (data ?? []).toSorted(byUrgency);
+  const { show, set, q, key, state } = route(), all = (data ?? []).toSorted(byUrgency);
   const chosen = all.find(({ name }) => name === set), sets = chosen ? [chosen] : all;
   $("job-timers").hidden = show === "schedules";
-  drawChosen(chosen, q);
-  const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || state ? [] : sets;
+  drawChosen(chosen);
+  const listed = state === "paused" ? sets.filter(({ paused }) => paused) : q || key || state ? [] : sets;
   const shown = listed.slice(0, rowsShown), backlogs = shown.flatMap(backlogRows);
   const showMore = () => { rowsShown += ROWS; redraw(); };
   update($("job-sets"),
@@ -84,5 +71,3 @@ function draw(data, panel) {
 }
 
 timerPanel.alsoDraw("one-set", draw);
-$("cancel-many").addEventListener("submit", (event) => event.preventDefault());
-$("cancel-many").addEventListener("keydown", ({ key, target }) => key === "Enter" && target.matches("input") && $("cancel-action").firstChild.click());
