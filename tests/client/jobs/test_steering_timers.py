@@ -1,5 +1,7 @@
 """Pausing a set of timers, cancelling many, and triggering one."""
 
+from random import Random
+
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
@@ -181,14 +183,108 @@ class CancelManyTests(TimersTestCase):
         self.assertEqual([each["category"] for each in self.flushWarnings()], [DeprecationWarning])
 
 
+class ConcurrencyTests(TimersTestCase):
+    """Calls that lose some of their replies, beside workers that do too."""
+
+    def setUp(self):
+        super().setUp()
+        self.random = Random(1)
+        self.timers = self.lossy(self.process()).client.timers("set", keep=600)
+
+    def lossy(self, process):
+        process.loses_answer = lambda: self.random.random() < 0.1
+        return process
+
+    def test_cancel_many_leaves_exactly_the_timers_that_do_not_match(self):
+        backlog = {f"{n:03}": {"after": 0, "concurrency_key": "x"} for n in range(300)}
+        kept = {
+            "other": {"after": 3600, "concurrency_key": "y"},
+            "future": {"after": 3600, "concurrency_key": "x"},
+            "recurring": {"every": 1, "concurrency_key": "x"},
+        }
+        self.done(self.timers.set_many(backlog | kept))
+        for _ in range(2):
+            self.lossy(self.worker())
+        while not self.starts:
+            self.clock.run_for(0.001)
+        count = self.done(self.timers.cancel_many(concurrency_key="x", state="due"))
+        self.clock.run_for(5)
+        self.assertCountEqual([each.name for each in self.done(self.timers.list())], kept)
+        started = {each.name for each in self.starts} - set(kept)
+        self.assertGreaterEqual(count + len(started), len(backlog))
+        self.assertGreater(count, 2 * len(started))
+        histories = self.done(self.admin.client.page(KEYS.history, None, 1000)).items
+        self.assertEqual(sum(each.value.count('"cancelled"') for each in histories), count)
+        entries = map(KEYS.keyed.parse_entry, self.keys(KEYS.keyed.due))
+        self.assertLessEqual({each.name for each in entries}, set(kept))
+
+    def test_a_run_starts_after_each_trigger(self):
+        self.clock.run_for(1)
+        self.set("a", cron="@yearly")
+        for _ in range(2):
+            self.lossy(self.worker(0.05))
+        for number in range(1, 31):
+            called = self.clock.seconds()
+            self.assertTrue(self.done(self.timers.trigger("a")))
+            self.clock.run_for(self.random.uniform(0, 0.1) if number % 3 else 5)
+            if not number % 3:
+                self.assertGreaterEqual(self.starts[-1].at, called)
+        self.assertLessEqual(len({each.run.id for each in self.starts}), 30)
+        self.assertEqual(self.done(self.timers.get("a")).due.year, 1971)
+
+
 class TriggerTests(TimersTestCase):
+    def trigger_during_a_run(self):
+        self.assertTrue(self.done(self.timers.trigger("a")))
+        self.clock.run_for(1)
+        self.assertEqual(len(self.starts), 1)
+        for _ in range(2):
+            self.assertTrue(self.done(self.timers.trigger("a")))
+
     def test_triggered_timer_runs_now_and_only_once(self):
         self.worker(2)
         self.set("a", after=30)
         self.assertTrue(self.done(self.timers.trigger("a")))
         self.clock.run_for(1)
         self.assertEqual(len(self.starts), 1)
-        self.assertTrue(self.done(self.timers.trigger("a")))
         self.clock.run_for(60)
         self.assertEqual(len(self.starts), 1)
         self.assertFalse(self.done(self.timers.trigger("a")))
+
+    def test_triggers_during_a_run_add_one_run_of_a_one_off_timer(self):
+        self.worker(2)
+        self.set("a", after=30, data=7)
+        self.trigger_during_a_run()
+        self.clock.run_for(10)
+        first, second = self.starts
+        self.assertNotEqual(first.run.id, second.run.id)
+        self.assertGreaterEqual(second.at, first.at + 2)
+        self.assertEqual((second.run.data, self.stored()), (7, []))
+
+    def test_triggers_during_a_run_add_one_run_of_a_recurring_timer(self):
+        self.worker(2)
+        self.clock.run_for(1)  # the clock starts at a due time of this timer
+        timer = self.set("a", cron="@yearly")
+        self.trigger_during_a_run()
+        self.clock.run_for(10)
+        first, second = self.starts
+        self.assertNotEqual(first.run.id, second.run.id)
+        self.assertEqual(self.done(self.timers.get("a")), timer)
+
+    def test_trigger_during_a_run_that_crashes_is_served_by_the_retry(self):
+        worker = self.worker(2)
+        self.set("a", after=30)
+        self.trigger_during_a_run()
+        worker.kill()
+        self.worker()
+        self.clock.run_for(60)
+        self.assertEqual(([each.run.attempt for each in self.starts], self.stored()), ([1, 2], []))
+
+    def test_trigger_applies_to_the_timer_that_has_replaced_a_running_one(self):
+        self.worker(2)
+        self.set("a", after=0)
+        self.clock.run_for(1)
+        self.set("a", after=3600, data="new")
+        self.done(self.timers.trigger("a"))
+        self.clock.run_for(10)
+        self.assertEqual([each.run.data for each in self.starts], [None, "new"])

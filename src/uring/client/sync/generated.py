@@ -1248,7 +1248,7 @@ class Timers(Facade, Generic[Data], core="uring.client.jobs.timers.timers.Timers
         """Make the timer ``name`` due now, and return whether it exists.
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
-        due or running is left unchanged.
+        due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
         """
         return self._wait(self._core.trigger, name)
 

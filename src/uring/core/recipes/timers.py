@@ -164,13 +164,18 @@ class Record(Stored, frozen=True):
     The type is Any, so that a malformed value cannot make the whole record unreadable.
     """
     is_requested: bool = False
-    """Whether ``replace="unless_waiting"`` has kept this one-time timer while it awaited a retry.
+    """Whether ``replace="unless_waiting"`` or a trigger relies on this one-time timer's retry.
 
-    The caller relies on that retry to call the job.  But if an earlier attempt has committed and
+    The caller expects that retry to call the job.  But if an earlier attempt has committed and
     could not record its success, the retry is skipped, and the timer needs another run.
     """
     disconnects: int = 0
     """The number of consecutive attempts of the current run that lost their database connection."""
+    is_triggered: bool = False
+    """Whether the timer was triggered during the current attempt.
+
+    Workers of release 0.6 and earlier drop this field, and with it the trigger.
+    """
 
     @property
     def is_recurring(self) -> bool:
@@ -269,8 +274,15 @@ class Record(Stored, frozen=True):
             return replace(self, due=now, start=now)
         return replace(self, start=now)
 
+    def apply_trigger(self, ended: Self | None, now: int) -> Self:
+        """Trigger ``ended``, the result of the attempt during which this timer was triggered."""
+        if ended is None:
+            return self.another_run(now)
+        # The ended run may have been due at ``now``, and an extra run needs its own due time.
+        return replace(ended, is_triggered=False).trigger(now + 1).note_request()
+
     def note_request(self) -> Self:
-        """Record that ``replace="unless_waiting"`` has found this timer waiting."""
+        """Record that a caller relies on the next attempt to call the job."""
         may_be_last_run = self.attempts and not self.is_recurring
         return replace(self, is_requested=True) if may_be_last_run else self
 

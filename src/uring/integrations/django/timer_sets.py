@@ -138,8 +138,9 @@ class TimerSet(Generic[Data]):
         """Make the timer ``name`` due now, and return whether it exists.
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
-        due or running is left unchanged.  The call takes effect immediately, after any committed
-        change to the timer that is still in the outbox.
+        due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
+        The call is made immediately, after any committed change to the timer that is still in the
+        outbox.
         """
         timers = self._timers
         before_trigger(Trigger(timers, name), self.using)

@@ -351,8 +351,9 @@ class AsyncTimerSet(Generic[Data]):
         """Make the timer ``name`` due now, and return whether it exists.
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
-        due or running is left unchanged.  The call takes effect immediately, after any committed
-        change to the timer that is still in the outbox.
+        due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
+        The call is made immediately, after any committed change to the timer that is still in the
+        outbox.
         """
         return await greenlet_spawn(self._core.trigger, self._make_timers(), name)
 

@@ -120,7 +120,12 @@ class TimerRetry(TimerChange):
 @frozen
 class TimerTrigger(TimerRetry):
     def applied_to(self, old: Record | None, claim: ClaimInfo | None) -> Record | None:
-        return old if old is None or claim is not None else old.trigger(self.now)
+        if old is None:
+            return None
+        # The claim may belong to an earlier timer of the same name, which ``old`` has replaced.
+        if claim is not None and claim.id == old.id:
+            return replace(old, is_triggered=True)
+        return old.trigger(self.now)
 
 
 class Changed(NamedTuple):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -107,7 +108,12 @@ class Release(Step):
         if old is None:
             return None
         if old.id == self._info.id:
-            return self._transition(old)
+            new = self._transition(old)
+            if old.is_triggered:
+                # If this worker cannot use the timetable, the trigger stays for one that can.
+                with suppress(InvalidValue):
+                    return old.apply_trigger(new, self._state.session.clock.now_ms())
+            return new
         # The timer was replaced during the run.  The new timer keeps its due time, but shows the
         # run's error.
         result = self._ended and self._ended[1]

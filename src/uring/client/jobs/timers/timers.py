@@ -229,7 +229,7 @@ class Timers(Service, Generic[Data]):
         """Make the timer ``name`` due now, and return whether it exists.
 
         A recurring timer gets an extra run, and a failed one is retried.  A timer that is already
-        due or running is left unchanged.
+        due is left unchanged.  If it is running, the trigger takes effect when that attempt ends.
         """
         change = TimerTrigger(_check_name(name), None, now=now_ms(self._context))
         return (await self._change(change)).stored is not None
