@@ -140,7 +140,7 @@ def read_workers(client: Client, set_name: str, prefix: str) -> Workers:
         else:
             interrupted[name] = claim.started
     infos = {item.key: WorkerInfo.of(item) for item in workers}
-    full = [item.key for item in client.keys(keys.full)]
+    full = {item.key: item.value for item in client.keys(keys.full)}
     slots = [item.key for item in client.keys(keys.keyed.slot)]
     is_paused = client.timers(set_name).is_paused()
     return Workers(running, interrupted, PublishedLimits.of(keys, infos, full, slots, is_paused))

@@ -53,7 +53,7 @@ async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLi
         engine,
         Range(CLIENT + keys.paused.encode()),
         prefix_range(keys.worker),
-        prefix_range(keys.full, keys_only=True),
+        prefix_range(keys.full),
         prefix_range(keys.keyed.slot, limit=SLOTS_MAX, keys_only=True),
         stale=is_stale,
     )
@@ -62,7 +62,7 @@ async def read_limits(engine: Engine, keys: Keys, is_stale: bool) -> PublishedLi
         PublishedLimits.of,
         keys,
         infos,
-        map(_text, full.items),
+        {_text(item): item.value for item in full.items},
         map(_text, slots.items),
         bool(paused.items),
     )
@@ -117,7 +117,10 @@ class KeyedCounter:
         if oldest.positions[0].time - oldest.positions[0].time % PERIOD_MS > now:
             limited = 0  # Nothing is due, as in most sets.
         elif limits.limits_all_keys:
+            unlimited = sorted(limits.unlimited)
             limited = await self._count_before(now + 1)
+            limited = max(0, limited - sum(backlogs[key] for key in unlimited))
+            late = sum((await self._count_by_key(oldest, unlimited, late_before)).values())
         else:
             limited = sum(backlogs[key] for key in saturated)
             # A timer is not late if its concurrency key is at its limit (saturated), so subtract
@@ -157,6 +160,7 @@ class KeyedCounter:
         running = sorted(limits.running, key=lambda key: key not in limits.saturated)
         seen = Counter(each.concurrency_key for each in oldest.positions if each.time <= now)
         candidates = running[:RUNNING_KEYS_MAX]
+        candidates += sorted((limits.saturated - limits.running.keys()) | limits.unlimited)
         candidates += (key for key, _ in seen.most_common(CANDIDATES_MAX))
         candidates += (each.concurrency_key for each in oldest.skipped)
         return list(dict.fromkeys(candidates))

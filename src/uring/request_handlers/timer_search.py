@@ -177,7 +177,7 @@ class _Scan:
         if self.search.state in _HELD_BACK:
             has_keyed = limits.limits_all_keys or bool(limits.saturated)
         else:
-            has_keyed = not limits.limits_all_keys
+            has_keyed = not limits.limits_all_keys or bool(limits.unlimited)
         indexes = {self.keys.due: self._suits(None), self.keys.keyed.by_time: has_keyed}
         return [index for index, is_needed in indexes.items() if is_needed]
 

@@ -226,7 +226,7 @@ class FairnessTests(KeyedTestCase):
         self.clock.run_for(1)
         self.fill("after", 1, after=34)
         self.clock.run_for(1)
-        self.assertEqual(timers._worker._selection._keyed.backlogs.by_key, {})
+        self.assertEqual(timers._worker._selection.queue._keyed.backlogs.by_key, {})
         self.clock.run_for(70)
         self.assertEqual([round(each.at, 1) for each in self.starts], [35, 65])
 

@@ -6,6 +6,7 @@ from uring.core.diagnosis.jobs import check_timers
 from uring.core.engine.requests import write
 from uring.core.keyspace.commands import Grant
 from uring.core.recipes.keyed_timers import SlotInfo
+from uring.core.recipes.timer_limits import Capacity
 from uring.core.recipes.timers import ClaimInfo, WorkerInfo
 from uring.request_handlers import keyed_timer_counts
 
@@ -86,6 +87,21 @@ class CountTests(KeyedTestCase):
         await self.worker(is_full=False, has_rate_limit=True)
         await self.assert_counts(limited=4, late=0, overdue=0)
         self.assertEqual(await self.findings(), [])
+
+    async def test_full_worker_says_which_keys_wait_for_a_limit(self):
+        await self.fill("a", -3600, -1, 5)
+        await self.fill("b", -60, -1)
+        await self.fill(None, -30)
+        lease = await self.worker(is_full=True, has_rate_limit=True)
+        for capacity, counts in [
+            (Capacity.limiting(["a"], True), {"limited": 2, "late": 2, "overdue": 60}),
+            (Capacity.limiting(["a", None], True), {"limited": 3, "late": 1, "overdue": 60}),
+            (Capacity.limiting_all_but([], True), {"limited": 5, "late": 0, "overdue": 0}),
+            (Capacity.limiting_all_but(["b"], False), {"limited": 3, "late": 1, "overdue": 60}),
+            (Capacity.limiting_all_but([None], True), {"limited": 4, "late": 1, "overdue": 30}),
+        ]:
+            await self.store({KEYS.full_key(lease): capacity.as_value()}, lease)
+            await self.assert_counts(**counts)
 
     async def test_long_run_without_a_time_limit_hangs_once_limited_timers_are_overdue(self):
         """A worker with a blocked event loop keeps its lease, and seems to have spare capacity."""

@@ -90,6 +90,12 @@ class Queue:
         self._leave(waiter)
         return slot
 
+    def refund(self, slot: Slot) -> None:
+        """Take back a slot that :meth:`acquire` has returned, but that was not used."""
+        self._returned = self._returned.refund(self._runtime.seconds(), slot.call, slot.due)
+        self._unused.append(slot)
+        self._request_round()
+
     async def _until_due(self, waiter: Waiter) -> Slot:
         self._request_round()
         while waiter.error is None:

@@ -77,13 +77,19 @@ class RateLimit:
         call = Call(cost, self._burst, self._interval)
         return await Queue.of(self._context, self.name).acquire(call, wait)
 
-    async def _refund(self, slot: Slot) -> None:
+    def _refund(self, slot: Slot) -> None:
         """Return the capacity of a granted ``slot`` to the limit, because the call was not made."""
+        Queue.of(self._context, self.name).refund(slot)
 
-        def refund(state: State, now: Now) -> tuple[State, None]:
-            return state.refund(now.wall, slot.call, slot.wall), None
+    async def _exhausted_until(self) -> float:
+        """Return the time on the monotonic clock from which the limit allows another call."""
+        call = Call(1, self._burst, self._interval)
 
-        await Storage.of(self._context).update(self.name, refund)
+        def read(state: State, now: Now) -> tuple[State, float]:
+            slot = state.at_rate(now.wall, call.interval).slot(now.wall, call)
+            return state, now.to_monotonic(slot)
+
+        return await Storage.of(self._context).update(self.name, read)
 
     @property
     def _identity(self) -> tuple[str, float, int]:

@@ -4,7 +4,8 @@ A run has one or three real nodes, and a few machines whose processes run the re
 chooses one workload:
 
 - ``timers.py`` makes every public call of a timer set, and ``outbox.py`` makes them in transactions
-  of a real SQLite database.  ``timer_model.py`` checks both.
+  of a real SQLite database.  ``timer_model.py`` checks both.  ``key_limits.py`` and
+  ``shared_limit.py`` check their concurrency keys and rate limits.
 - ``schedules.py``, ``rate_limits.py`` and ``assignments.py`` have their own calls and checks.
 
 Jobs succeed, fail, snooze, give up, hang, kill their process or set their own timer.  The nodes

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
+from collections import Counter, defaultdict
 
 from tests.long.sim.jobs.timer_model import PREFIX
 
@@ -23,6 +23,13 @@ class KeyLimits:
         self.rate = random.choice((None, None, None, None, 0.01, 2, 4))
         self.burst = random.choice((1, 2))
         self.is_shared = random.random() < 0.5
+        self.is_object = self.is_shared and (self.rate or 0) > 1 and random.random() < 0.6
+        """Whether workers get the limit itself, and not a function."""
+        self._objects = []
+        self._kept_grants = Counter()
+        """For each process, the grants that it has received and not refunded."""
+        self._won_claims = Counter()
+        self._attempts = Counter()
         self._workload = workload
         self._world = workload.world
         self._claims = defaultdict(list)
@@ -33,17 +40,55 @@ class KeyLimits:
         def rate_limit(key):
             if self._world.faults.active and process.random.random() < 0.03:
                 raise LookupError
-            rate = self.rate if self._world.faults.active else CALM_RATE
-            return process.client.rate_limit(self._limit_of(key), rate=rate, burst=self.burst)
+            return self._limit(process, key)
 
         per_key = process.random.choice(self.per_keys)
+        if self.is_object:
+            self._objects.append(self._limit(process, None))
+            return {"per_key": per_key, "rate_limit": self._objects[-1]}
         return {"per_key": per_key, "rate_limit": self.rate and rate_limit}
+
+    def _limit(self, process, key):
+        """Return a rate limit whose grants and refunds are counted."""
+
+        async def counted_acquire(cost, wait):
+            slot = await acquire(cost, wait)
+            self._kept_grants[process] += 1
+            return slot
+
+        def counted_refund(slot):
+            self._kept_grants[process] -= 1
+            refund(slot)
+
+        rate = self.rate if self._world.faults.active else CALM_RATE
+        limit = process.client.rate_limit(self._limit_of(key), rate=rate, burst=self.burst)
+        acquire = limit._acquire
+        refund = limit._refund
+        limit._acquire = counted_acquire
+        limit._refund = counted_refund
+        return limit
+
+    def raise_rate(self):
+        """Let recurring timers catch up after the faults, as a function does by itself."""
+        for limit in self._objects:
+            limit._interval = 1 / CALM_RATE
+
+    def wasted_grants(self):
+        """Return the number of grants that each process has neither used nor refunded."""
+        wasted = self._kept_grants - self._won_claims
+        return {each.name: wasted[each] for each in self._world.processes() if wasted[each]}
+
+    def _check_grant(self, process):
+        self._attempts[process] += 1
+        has_grant = not self.rate or self._attempts[process] <= self._kept_grants[process]
+        self._workload.require(has_grant, f"{process.name} has more attempts than grants")
 
     def _limit_of(self, key):
         return "crm" if self.is_shared else f"crm/{key}"
 
-    def begin(self, attempt):
-        """Check a run's key, and the number of runs that are held with it."""
+    def begin(self, process, attempt):
+        """Check a run's grant and key, and the number of runs that are held with it."""
+        self._check_grant(process)
         model = self._workload.model
         run = attempt.run
         key = run.concurrency_key
@@ -71,7 +116,14 @@ class KeyLimits:
             elif key.startswith(f"{PREFIX}run/") and value is not None:
                 claim = json.loads(value)
                 self._check_claims(claim.get("concurrency_key"))
-                self._check_rate(claim)
+                if (identity := (claim["lease"], claim["number"])) not in self._claimed:
+                    self._claimed.add(identity)
+                    self._count_claim(claim)
+                    self._check_rate(claim)
+
+    def _count_claim(self, claim):
+        for process in self._world.processes():
+            self._won_claims[process] += claim["lease"] in process.leases()
 
     def _check_claims(self, concurrency_key):
         """Short jobs rarely overlap, although their claims do."""
@@ -102,10 +154,8 @@ class KeyLimits:
                 self._workload.require(is_running, f"{entry} is claimed before {other}")
 
     def _check_rate(self, claim):
-        identity = claim["lease"], claim["number"]
-        if not self.rate or not self._world.faults.active or identity in self._claimed:
+        if not self.rate or not self._world.faults.active:
             return
-        self._claimed.add(identity)
         self._workload.count("granted claims")
         times = self._claims[self._limit_of(claim.get("concurrency_key"))]
         times.append(claim["started"] / 1000)

@@ -255,7 +255,7 @@ class TimerModel:
             cancels = [each for each in later if each.is_cancel and each.since < run.token]
             self._require(not cancels, name, f"version {run.data} runs after {cancels[:1]}")
         attempt = self.attempts[name].begin(process, run)
-        self._workload.limits.begin(attempt)
+        self._workload.limits.begin(process, attempt)
         return attempt
 
     # -- the end ---------------------------------------------------------------------------------

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 
 from tests.long.sim.jobs.attempts import choose_options, perform
 from tests.long.sim.jobs.key_limits import KeyLimits
+from tests.long.sim.jobs.shared_limit import SharedLimit
 from tests.long.sim.jobs.timer_model import PREFIX, TimerModel
 from tests.long.sim.jobs.workload import TTL, Workload
 from uring.errors import UringError
@@ -174,6 +175,7 @@ class TimerWorkload(Workload):
     # -- the end ---------------------------------------------------------------------------------
 
     async def check_reports(self, process):
+        self.limits.raise_rate()
         await self.timers(process).resume()
         await self.until(process, "timers do not finish", self.model.unfinished)
         call = self.model.new_call(self.names[0], True)
@@ -190,10 +192,14 @@ class TimerWorkload(Workload):
         self.world.set_full(False)
 
     async def settle(self, process):
+        self.limits.raise_rate()
         await self.timers(process).resume()
         await self.until(process, "timers do not finish", self.model.unfinished)
         self.model.check_requests()
         await self._remove_all(process)
+        if self.limits.rate:
+            await self.until(process, "grants are wasted", self.limits.wasted_grants)
+            await SharedLimit(self).check(process)
 
     async def _remove_all(self, process):
         """Check that recurring timers go on, and then cancel all that are left."""

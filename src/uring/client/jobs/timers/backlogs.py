@@ -46,6 +46,8 @@ KEY_PAGE = 32
 """How many timers of one key are read at a time.  A worker caches up to twice as many."""
 READS_MAX = 16
 """The maximum number of concurrency keys whose backlogs are read at the same time."""
+UNPACKED_MAX = 2000
+"""With more backlogs than this, those that only wait are packed to save memory."""
 LOOKAHEAD_MS = 2000
 """How many milliseconds before its start a period of the index by time is scanned."""
 
@@ -135,6 +137,12 @@ class Backlogs:
         if self._needs_read(backlog):
             self._unread[backlog] = None
             self._runtime.call_soon(self.wake)
+        self.rest(backlog)
+
+    def rest(self, backlog: Backlog) -> None:
+        """Note that ``backlog`` may not be used for a long time."""
+        if len(self.by_key) > UNPACKED_MAX:
+            backlog.pack()
 
     def wake(self) -> None:
         self._changed.notify()

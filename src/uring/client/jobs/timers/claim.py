@@ -10,6 +10,7 @@ from uring.client.errors import InvalidValue
 from uring.client.jobs.execution import Execution, Progress
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import SHARED_CONDITIONS, Found, Step, all_hold
+from uring.client.jobs.timers.grants import Choice
 from uring.client.jobs.timers.isolation_mark import mark_claim
 from uring.client.jobs.timers.release import OwnRelease
 from uring.client.jobs.timers.state import WorkerState
@@ -30,10 +31,14 @@ class Claim(Step):
 
     shared_conditions = SHARED_CONDITIONS
 
-    def __init__(self, state: WorkerState, due: Due, info: ClaimInfo, lease: HeldLease) -> None:
+    def __init__(
+        self, state: WorkerState, choice: Choice, info: ClaimInfo, lease: HeldLease
+    ) -> None:
+        due = choice.due
         self.name = due.name
         self._state = state
         self._due = due
+        self._unused_grant = choice.grant
         self._info = info
         self._lease = lease
         self._key = state.keys.run + due.name
@@ -94,16 +99,17 @@ class Claim(Step):
             state.pause.note_refusal(pause)
         else:
             slot = found.get(self._slot_key or "")
-            state.selection.lose(self._due, slot, self._info.started)
+            state.selection.queue.lose(self._due, slot, self._info.started)
             if claim is not None and all_hold([is_still_due], found):
                 state.exchange.add(_RedundantEntry(state, self._due, claim))
         return False
 
     def on_end(self) -> None:
         """If the claim was not won, undo its reservations.  Otherwise, the release step does so."""
+        self._state.selection.give_back(self._unused_grant)
         if not self._is_won:
             state = self._state
-            state.selection.put_back(self._due)  # no effect if another worker won the timer
+            state.selection.queue.put_back(self._due)  # no effect if another worker won the timer
             state.busy -= 1
             state.job.isolation.release(self._due.entry.crashes)
 
@@ -113,7 +119,7 @@ class Claim(Step):
         info = self._info
         lease = self._lease
         self._is_won = True
-        state.selection.forget(self._due)
+        state.selection.queue.forget(self._due)
         release = OwnRelease(state, self._due, info, token, timer, history)
         record = release.record
         if (
@@ -149,6 +155,8 @@ class Claim(Step):
         self._execution = execution
         if lease is not state.session.lease:
             run._lose("its lease expired or was revoked")
+        else:
+            self._unused_grant = None
         execution.start(partial(mark_claim, state, self.name, info, token, lease))
 
 
@@ -165,7 +173,7 @@ class _RedundantEntry(Step):
             compare(claim.key, "created", claim.created),
         ]
         self.operations = _delete_entries(state, due)
-        self._selection = state.selection
+        self._queue = state.selection.queue
         self._due = due
 
     def plan(self) -> bool:
@@ -175,7 +183,7 @@ class _RedundantEntry(Step):
         # If the entry is unchanged, the conflict means that the run has ended.  Make the entry
         # available for claiming again.
         if all_hold(self.conditions[:1], found):
-            self._selection.restore(self._due)
+            self._queue.restore(self._due)
         return False
 
 

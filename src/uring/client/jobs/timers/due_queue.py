@@ -105,7 +105,17 @@ class DueQueue:
     # -- choosing the next timer -----------------------------------------------------------------
 
     def take(self, now: int) -> Due | None:
-        """Return the timer to claim next.  Pass it to :meth:`put_back` or :meth:`forget` later.
+        """Return the timer to claim next.  Pass it to :meth:`put_back` or :meth:`forget` later."""
+        keys, place = self._choose(now)
+        return self._known[keys.pop(place)] if keys else None
+
+    def count(self, now: int, most: int) -> int:
+        """Count the due timers in the share that :meth:`take` would use, up to ``most``."""
+        keys, _ = self._choose(now)
+        return min(bisect(keys, self._keys.due_before(now + 1)), most)
+
+    def _choose(self, now: int) -> tuple[list[str], int]:
+        """Return a share's list of keys and the next timer's position in it, or an empty list.
 
         The oldest due timer in this worker's own share or in a stalled share comes first.  If there
         is none, this worker helps the workers that precede it in rank order, going back as far as
@@ -127,8 +137,7 @@ class DueQueue:
                 elif not (closer or oldest or spare):
                     spare = self._spare_entry(share, now)
             closer += not share.is_full
-        keys, place = (oldest, 0) if oldest or spare is None else spare
-        return self._known[keys.pop(place)] if keys else None
+        return (oldest, 0) if oldest or spare is None else spare
 
     def _is_stalled(self, share: _Share, closer: int, now: int) -> bool:
         if share.moved_at is None:

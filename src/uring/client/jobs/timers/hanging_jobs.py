@@ -48,10 +48,10 @@ class HangingJobs:
             return None
         since = self._runtime.seconds() - HANGING_SECONDS
         runs = [it for it in state.job.running() if it._execution and it._execution.began <= since]
-        if len(runs) >= self._concurrency and state.selection.has_late_timers():
+        if len(runs) >= self._concurrency and state.selection.queue.has_late_timers():
             return runs[0], "this worker"
         for run in runs:
             key = run.concurrency_key
-            if key is not None and state.selection.is_key_stalled(key, since):
+            if key is not None and state.selection.queue.is_key_stalled(key, since):
                 return run, f"the key {key!r:.100}"
         return None

@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, insort
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 from zlib import crc32
 
 from uring.client.jobs.session import JobSession
@@ -27,6 +29,15 @@ if TYPE_CHECKING:
 
 LEAD_MAX = 3
 """The maximum number of rounds that a concurrency key waits after starting more than its share."""
+ARRIVALS_MAX = 100
+"""How many of the keys that have joined the queue last are remembered."""
+CONTESTED_PER_WORKER = 4
+"""How many keys for each worker may be passed over to avoid another conflict."""
+
+OnKeyChange: TypeAlias = Callable[[str, bool, bool], None]
+"""Takes a key, whether it can start a timer, and whether another worker has just started one."""
+
+_ASLEEP = -1000
 
 
 class _Place(NamedTuple):
@@ -38,10 +49,7 @@ class _Place(NamedTuple):
 
 
 class KeyedQueue:
-    """A fair queue of the concurrency keys that have timers to start.
-
-    ``is_blocked(key)`` returns whether the key is waiting for its rate limit.
-    """
+    """A fair queue of the concurrency keys that have timers to start."""
 
     def __init__(
         self,
@@ -50,21 +58,23 @@ class KeyedQueue:
         index: KeyedIndex,
         unusable: UnusableTimers,
         per_key: int | None,
-        is_blocked: Callable[[str], bool],
         on_news: Callable[[], None],
     ) -> None:
         self.next_turn: int | None = None
         """After :meth:`take` has returned None, the time to call it again, if that is known."""
         self.backlogs = Backlogs(context, session, index, unusable, self._on_change, on_news)
+        self.is_blocked: Callable[[str], bool] = lambda key: False
+        """Returns whether a key is waiting for its own rate limit."""
+        self.on_blocked_change: OnKeyChange = lambda key, can_start, has_started: None
         self._clock = session.clock
         self._per_key = per_key or math.inf
-        self._is_blocked = is_blocked
         self._round = -1
         self._shares: list[list[_Place]] = [[]]
         """For each worker, the sorted queue of its preferred keys that can start a timer now."""
         self._sleeping: list[_Place] = []
-        """The keys whose first timer is not due yet, sorted by due time.  ``turn`` is always 0."""
-        self._places: dict[str, tuple[list[_Place], _Place]] = {}
+        """The keys whose first timer is not due yet, sorted by due time.  ``turn`` is _ASLEEP."""
+        self._places: dict[str, _Place] = {}
+        self._arrivals: deque[str] = deque(maxlen=ARRIVALS_MAX)
         self._rank = 0
         self._are_full: Sequence[bool] = [False]
         self._stepped_back = 0
@@ -76,15 +86,65 @@ class KeyedQueue:
         self.next_turn = None
         if not self._places:
             return None
-        while self._sleeping and self._has_come(self._sleeping[0].since, now):
-            self._place(self.backlogs.by_key[self._sleeping[0].key], now)
-        self._advance_round()
+        self._catch_up(now)
         while (place := self._choose(now)) is not None:
             if (due := self.take_from(place.key, now)) is not None:
                 return due
         if self._sleeping:
             self._has_come(self._sleeping[0].since, now)
         return None
+
+    def count(self, now: int, most: int) -> int:
+        """Count the timers that could start in the share that :meth:`take` would use."""
+        self.next_turn = None
+        self._catch_up(now)
+        if (chosen := self._choose(now)) is None:
+            return 0
+        count = 0
+        for place in self._share_of(chosen.key):
+            count += self.count_of(place.key, now, most - count) or 1
+            if count >= most:
+                break
+        return count
+
+    def count_of(self, key: str, now: int, most: int) -> int:
+        """Count the timers of ``key`` that could start, up to ``most``."""
+        backlog = self.backlogs.by_key.get(key)
+        if backlog is None or self._startable(backlog) is None:
+            return 0
+        free = max(1, self._per_key - len(backlog.slots) - len(backlog.taken))
+        count = backlog.count_due(now, int(min(most, free)))
+        self.backlogs.rest(backlog)
+        return count
+
+    def _catch_up(self, now: int) -> None:
+        while self._sleeping and self._has_come(self._sleeping[0].since, now):
+            backlog = self.backlogs.by_key[self._sleeping[0].key]
+            self._place(backlog, now)
+            self.backlogs.rest(backlog)
+        self._advance_round()
+
+    def first_uncontested(self, keys: Iterable[str], now: int) -> str:
+        """Return the first of ``keys``, but after a conflict prefer this worker's own share."""
+        if now < self._stepped_back:
+            for key in islice(keys, CONTESTED_PER_WORKER * len(self._shares)):
+                if self._is_own(key):
+                    return key
+        return next(iter(keys))
+
+    def pop_newest_key(self) -> str | None:
+        """Return the key of this worker's share that has joined the queue last, each key once."""
+        while self._arrivals:
+            key = self._arrivals.pop()
+            if key in self._places and self._is_own(key):
+                return key
+        return None
+
+    def late_keys(self, now: int, most: int) -> list[str]:
+        """Return those among the first ``most`` keys that have late timers."""
+        self._catch_up(now)
+        places = sorted(place for share in self._shares for place in share[:most])[:most]
+        return [it.key for it in places if self.backlogs.by_key[it.key].has_late_timers(now)]
 
     def take_from(self, key: str, now: int) -> Due | None:
         """Return the next timer of ``key``, even if it is not that key's turn."""
@@ -151,8 +211,7 @@ class KeyedQueue:
     def lose(self, due: Due, slot: Item | None, asked: int, now: int) -> None:
         """Forget a timer whose claim failed with a conflict; see :meth:`DueQueue.lose`."""
         self.backlogs.correct(due, slot)
-        is_own = self._share_of(str(due.concurrency_key)) is self._shares[self._rank]
-        if not is_own and now > self._stepped_back:
+        if not self._is_own(str(due.concurrency_key)) and now > self._stepped_back:
             self._stepped_back = step_back_until(asked, now)
 
     def share(self, rank: int, are_full: Sequence[bool]) -> None:
@@ -163,10 +222,15 @@ class KeyedQueue:
             places = sorted(place for share in self._shares for place in share)
             self._shares = [[] for _ in are_full]
             for place in places:
-                self._insert(self._share_of(place.key), place)
+                self._insert(place)
 
     def _share_of(self, key: str) -> list[_Place]:
+        if len(self._shares) == 1:
+            return self._shares[0]
         return self._shares[crc32(key.encode(errors="replace")) % len(self._shares)]
+
+    def _is_own(self, key: str) -> bool:
+        return self._share_of(key) is self._shares[self._rank]
 
     def is_stalled(self, key: str, since: float) -> bool:
         """Return whether timers of ``key`` are late, and the same runs have held all its slots.
@@ -210,12 +274,18 @@ class KeyedQueue:
     def _on_change(self, backlog: Backlog, has_started: bool) -> None:
         if has_started:
             self._count_start(backlog)
-        self._place(backlog, self._clock.now_ms())
+        now = self._clock.now_ms()
+        if self.is_blocked(backlog.key):
+            first = self._startable(backlog)
+            can_start = first is not None and first.time <= now
+            self.on_blocked_change(backlog.key, can_start, has_started)
+        self._place(backlog, now)
 
     def refresh(self, key: str) -> None:
         """Update the queue position of ``key`` after ``is_blocked(key)`` has changed."""
         if (backlog := self.backlogs.by_key.get(key)) is not None:
             self._place(backlog, self._clock.now_ms())
+            self.backlogs.rest(backlog)
 
     def _startable(self, backlog: Backlog) -> Due | None:
         first = self.backlogs.first_of(backlog)
@@ -226,21 +296,26 @@ class KeyedQueue:
         first = self._startable(backlog)
         turn = self._turn_of(backlog)
         is_ahead = self.backlogs.is_behind and turn > self._round + 1 and len(backlog.known) > 1
-        if first is None or is_ahead or self._is_blocked(key):
+        if first is None or is_ahead or self.is_blocked(key):
             self._remove(key)
         elif first.time > now:
             self._remove(key)
-            self._insert(self._sleeping, _Place(0, first.time, key))
-        elif key not in self._places or self._places[key][0] is self._sleeping:
+            self._insert(_Place(_ASLEEP, first.time, key))
+        elif key not in self._places or self._places[key].turn == _ASLEEP:
             self._remove(key)
+            if backlog.turn is None:
+                self._arrivals.append(key)
             backlog.turn = turn
-            self._insert(self._share_of(key), _Place(turn, now, key))
+            self._insert(_Place(turn, now, key))
 
-    def _insert(self, places: list[_Place], place: _Place) -> None:
-        insort(places, place)
-        self._places[place.key] = places, place
+    def _list_of(self, place: _Place) -> list[_Place]:
+        return self._sleeping if place.turn == _ASLEEP else self._share_of(place.key)
+
+    def _insert(self, place: _Place) -> None:
+        insort(self._list_of(place), place)
+        self._places[place.key] = place
 
     def _remove(self, key: str) -> None:
-        if key in self._places:
-            places, place = self._places.pop(key)
+        if (place := self._places.pop(key, None)) is not None:
+            places = self._list_of(place)
             del places[bisect_left(places, place)]

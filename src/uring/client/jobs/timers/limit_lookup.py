@@ -17,13 +17,13 @@ if TYPE_CHECKING:
     from uring.client.context import Context
 
 SLOW_SECONDS = 10.0
-"""A ``rate_limit`` function that takes longer than this is reported as a problem."""
+"""A ``rate_limit`` function that takes longer than this is reported as a notice."""
 
 
 class LookupFailed(Exception):
     """The user's ``rate_limit`` function failed for a key, so that key's timers must wait.
 
-    The failure has already been reported as a problem.
+    The failure has already been reported as a notice.
     """
 
 
@@ -32,7 +32,7 @@ class LimitLookup:
         self,
         context: Context,
         title: str,
-        source: RateLimit | Callable[[str | None], Any],
+        function: Callable[[str | None], Any],
         in_thread: InThread,
     ) -> None:
         self.cached: dict[str | None, RateLimit | None] = {}
@@ -41,23 +41,23 @@ class LimitLookup:
         self._context = context
         self._runtime = context.runtime
         self._subject = f"the rate_limit function of {title}"
-        self._source = source
+        self._function = function
         self._in_thread = in_thread
-        self._failure = LapsingProblem(context, self._subject)
+        self._failure = LapsingProblem(context, self._subject, fails_health=False)
 
     async def load(self, key: str | None) -> RateLimit | None:
         """Look up the current rate limit for ``key``, cache it, and return it.
 
         Raises LookupFailed if the user's function raises an exception or returns an invalid value.
         """
-        source = self._source
-        limit = source if isinstance(source, RateLimit) else await self._call(source, key)
+        limit = await self._call(key)
         self.cached[key] = limit
         return limit
 
-    async def _call(self, function: Callable[[Any], Any], key: str | None) -> RateLimit | None:
+    async def _call(self, key: str | None) -> RateLimit | None:
         runtime = self._runtime
-        delay = Problem(self._context, self._subject)
+        function = self._function
+        delay = Problem(self._context, self._subject, fails_health=False)
         report_delay = partial(delay.report, f"does not return for the key {key!r}")
         timer = runtime.call_later(SLOW_SECONDS, report_delay)
         self.pending.add(key)

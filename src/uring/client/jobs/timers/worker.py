@@ -23,6 +23,7 @@ from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.claim import Claim
 from uring.client.jobs.timers.due_queue import Due
 from uring.client.jobs.timers.exchange import Exchange
+from uring.client.jobs.timers.fair_queue import FairQueue
 from uring.client.jobs.timers.full_marker import FullMarker
 from uring.client.jobs.timers.hanging_jobs import HangingJobs
 from uring.client.jobs.timers.history import store_keep
@@ -36,6 +37,7 @@ from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.transactions import compare
 from uring.client.watches.followed_keys import FollowedKeys
 from uring.core.recipes.timer_history import keep_of
+from uring.core.recipes.timer_limits import Capacity
 from uring.core.recipes.timers import ClaimInfo, Keys, WorkerInfo
 from uring.utils.runtime.base import Condition
 from uring.utils.runtime.thread_pool import InThread, ReusedThreads
@@ -71,9 +73,8 @@ class TimerWorker(JobSession):
         if context.reuses_threads:
             in_thread = ReusedThreads(in_thread).run
         self._unusable = UnusableTimers(context, self.clock, name)
-        self._selection = Selection(
-            context, self, name, limits, self._unusable, in_thread, self._note_news
-        )
+        queue = FairQueue(context, self, keys, limits.per_key, self._unusable, self._note_news)
+        self._selection = Selection(context, name, limits, queue, in_thread)
         self._pause = PauseFollower(context, keys, self._note_news)
         self._shared = WorkerState(
             context,
@@ -132,9 +133,9 @@ class TimerWorker(JobSession):
 
     def wake(self) -> None:
         for due in self._suspects:
-            self._selection.put_back(due)
+            self._selection.queue.put_back(due)
         self._suspects.clear()
-        self._selection.wake()
+        self._selection.queue.wake()
         self._note_news()
 
     def _note_news(self) -> None:
@@ -175,10 +176,12 @@ class TimerWorker(JobSession):
         free = self._free_places()
         now = self.clock.now_ms()
         while lease is not None and len(claims) < free:
-            if (due := self._selection.take(now, free - len(claims))) is None:
+            if (choice := self._selection.take(now, free - len(claims))) is None:
                 break
+            due = choice.due
             if not self._job.isolation.acquire(due.entry.crashes, self.wake):
                 self._suspects.append(due)
+                self._selection.give_back(choice.grant)
                 continue
             info = ClaimInfo(
                 due.entry.id,
@@ -190,7 +193,7 @@ class TimerWorker(JobSession):
                 concurrency_key=due.concurrency_key,
                 slot=due.slot,
             )
-            claims.append(Claim(self._shared, due, info, lease))
+            claims.append(Claim(self._shared, choice, info, lease))
             self._exchange.add(claims[-1])
         return claims
 
@@ -204,7 +207,7 @@ class TimerWorker(JobSession):
         return max(0, self._limits.concurrency - self._shared.busy - max(0, job.stuck - STUCK_MAX))
 
     def _until_next_turn(self) -> float:
-        turn = self._selection.next_turn if self._free_places() else None
+        turn = self._selection.queue.next_turn if self._free_places() else None
         if turn is None:
             return LOOK_SECONDS
         return min(max((turn - self.clock.now_ms()) / 1000, 0.001), LOOK_SECONDS)
@@ -248,14 +251,16 @@ class TimerWorker(JobSession):
         has_limit = self._limits.per_key is not None or self._limits.rate_limit is not None
         has_readers = len(self.keys) > 1 or has_limit
         is_full = is_busy and has_readers and not self._free_places()
-        # A worker that may not use its rate limit has no capacity either, so its timers are late.
-        marker.is_wanted = is_full or self._selection.is_limit_refused
+        marker.wanted = self._selection.capacity(is_full)
         if marker not in self._exchange.pending and marker.plan():
             self._exchange.add(marker)
 
     async def _follow_full_workers(self) -> None:
         async with FollowedKeys(self._context, self._layout.full) as changes:
-            async for self._full_workers, _ in changes:
+            async for markers, _ in changes:
+                self._full_workers = [
+                    key for key, item in markers.items() if Capacity.read(item.value).is_full
+                ]
                 self._share_timers()
 
     def _share_timers(self) -> None:
@@ -264,7 +269,7 @@ class TimerWorker(JobSession):
             full = {
                 key.replace(self._layout.full, self._layout.worker, 1) for key in self._full_workers
             }
-            self._selection.share(workers.index(self.key), [each in full for each in workers])
+            self._selection.queue.share(workers.index(self.key), [each in full for each in workers])
         self._note_news()
 
     # -- the session -----------------------------------------------------------------------------
@@ -302,7 +307,7 @@ class TimerWorker(JobSession):
     def _on_registered(self) -> None:
         assert self.lease is not None
         self._shared.registration_check = compare(self.key, "lease", self.lease.id)
-        self._full_marker.is_stored = False
+        self._full_marker.note_deleted()
         self._share_timers()
 
     def _on_keys(self, changed: Iterable[str]) -> None:
