@@ -33,6 +33,10 @@ class Options(NamedTuple):
     per_key: int | None = None
     rate: float | None = None
     job_seconds: float = 0.05
+    per: float = 1
+    burst: int = 1
+    limit: str = "function"
+    """One shared limit as an "object" or from a "function", or each key's "own" limit."""
 
 
 class Attempt(NamedTuple):
@@ -56,14 +60,16 @@ class Worker:
         self._options = options
 
     def _limits(self, client: Any) -> dict[str, Any]:
-        def rate_limit(key: str | None) -> Any:
-            return client.rate_limit(self._name, rate=self.rate)
+        options = self._options
 
-        return {
-            "concurrency": self._options.concurrency,
-            "per_key": self._options.per_key,
-            "rate_limit": rate_limit if self.rate else None,
-        }
+        def rate_limit(key: str | None) -> Any:
+            name = f"{self._name}/{key}" if options.limit == "own" else self._name
+            return client.rate_limit(name, rate=self.rate, per=options.per, burst=options.burst)
+
+        limits: dict[str, Any] = {"concurrency": options.concurrency, "per_key": options.per_key}
+        if self.rate:
+            limits["rate_limit"] = rate_limit(None) if options.limit == "object" else rate_limit
+        return limits
 
     def _record(self, run: Any, started: float) -> None:
         due = run.due.timestamp()

@@ -26,6 +26,9 @@ TURNS = 10
 LIMIT = 100
 LOW_LIMIT = 10
 SETTLE_SECONDS = 1.0
+SHARED_LIMIT = 50
+WARM_UP_SECONDS_MAX = 90
+QUOTA = 200
 
 
 @frozen
@@ -55,10 +58,12 @@ DEFAULT = Inputs()
 
 
 @contextmanager
-def _connected(store: UringStore, timers: str, options: Options) -> Iterator[Workers]:
+def _connected(
+    store: UringStore, timers: str, options: Options, count: int = FEW_WORKERS
+) -> Iterator[Workers]:
     """Run workers that wait for the command "start"."""
     program = ("bench.timers.tenant_worker", store.address, timers, json.dumps(options._asdict()))
-    with spawned(store, timers, FEW_WORKERS, *program) as workers:
+    with spawned(store, timers, count, *program) as workers:
         yield workers
 
 
@@ -241,6 +246,86 @@ def raised(store: UringStore, settings: Settings, inputs: Inputs = DEFAULT) -> F
         return {"raise_seconds": ends_of_fast_seconds()[0] - began}
 
 
+def _wait_until_steady(workers: Workers) -> None:
+    """Wait until a worker has read its timers, which keeps it busy and makes its memory grow."""
+    deadline = time.monotonic() + WARM_UP_SECONDS_MAX
+    before = workers.usage()
+    while time.monotonic() < deadline:
+        time.sleep(SETTLE_SECONDS)
+        after = workers.usage()
+        is_calm = after.cpu_seconds - before.cpu_seconds < SETTLE_SECONDS / 5
+        if after.delays and is_calm and after.megabytes - before.megabytes < 0.1:
+            return
+        before = after
+
+
+def _under_shared_limit(
+    store: UringStore, timers: str, options: Options, seconds: float
+) -> tuple[float, float, float]:
+    """Return one worker's CPU time for each job, its share of the rate, and its memory."""
+    with _connected(store, timers, options, 1) as workers:
+        _wait_for_attempts(workers, 1, "start")
+        _wait_until_steady(workers)
+        before = workers.usage()
+        began = time.time()
+        time.sleep(seconds)
+        after = workers.usage()
+        allowed = SHARED_LIMIT * (time.time() - began)
+    jobs = max(1, len(after.delays))
+    return (after.cpu_seconds - before.cpu_seconds) / jobs, jobs / allowed, after.megabytes
+
+
+def shared(store: UringStore, settings: Settings, inputs: Inputs = DEFAULT) -> Figures:
+    """Compare many keys that wait for one limit with few, for both ways to pass that limit."""
+    seconds = 2 * settings.seconds
+    many = new_set()
+    store.add_keyed(many, inputs.backlog([_tenant(it) for it in range(settings.keys)]))
+    figures = {}
+    for limit in ("object", "function"):
+        options = inputs.options(per_key=1, rate=SHARED_LIMIT, job_seconds=0)._replace(limit=limit)
+        few = new_set()
+        store.add_keyed(few, inputs.backlog([_tenant(it) for it in range(FEW_TIMERS)]))
+        few_cpu, _, _ = _under_shared_limit(store, few, options, seconds)
+        cpu, share, megabytes = _under_shared_limit(store, many, options, seconds)
+        figures[f"{limit}_cpu_growth"] = cpu / few_cpu
+        figures[f"{limit}_rate_percent"] = 100 * share
+        figures[f"{limit}_megabytes"] = megabytes
+    return figures
+
+
+def newcomer(store: UringStore, settings: Settings, inputs: Inputs = DEFAULT) -> Figures:
+    """Measure a new tenant's delay, behind tenants that have just used up their own limits."""
+    timers = new_set()
+    keys: list[str | None] = [_tenant(it) for it in range(max(1, settings.keys * 3 // 100))]
+    options = inputs.options(per_key=1, rate=1, per=600, job_seconds=0)._replace(limit="own")
+    store.add_keyed(timers, inputs.backlog(keys))
+    with _connected(store, timers, options) as workers:
+        _wait_for_attempts(workers, len(keys), "start")
+        store.add_keyed(timers, inputs.backlog(keys))
+        store.add_keyed(timers, [("new", time.time())])
+        (attempt,) = _wait_for_attempts(workers, 1)
+    return {"newcomer_seconds": attempt.started - attempt.due}
+
+
+def quota(store: UringStore, settings: Settings, inputs: Inputs = DEFAULT) -> Figures:
+    """Count the timers that run on a daily quota which is just large enough for all of them."""
+    figures: Figures = {}
+    for limit in ("object", "function"):
+        timers = new_set()
+        options = inputs.options(concurrency=2, per_key=PER_KEY)
+        options = options._replace(rate=QUOTA, per=DAY_SECONDS, burst=QUOTA, limit=limit)
+        with _running(store, timers, options) as workers:
+            store.add_keyed(timers, inputs.backlog([_tenant(it % 10) for it in range(QUOTA)]))
+            count = len(_wait_for_attempts(workers, 1))
+            previous = 0
+            while previous < count < QUOTA:
+                previous = count
+                time.sleep(3 * SETTLE_SECONDS)
+                count += len(_attempts(workers))
+        figures[f"{limit}_quota_runs"] = count
+    return figures
+
+
 TENANT_WORKLOADS: dict[str, Callable[[UringStore, Settings], Figures]] = {
     "timers-backlog": beside_backlog,
     "timers-busy": busy_key,
@@ -248,4 +333,7 @@ TENANT_WORKLOADS: dict[str, Callable[[UringStore, Settings], Figures]] = {
     "timers-keys": many_keys,
     "timers-limited": limited,
     "timers-raised": raised,
+    "timers-shared": shared,
+    "timers-newcomer": newcomer,
+    "timers-quota": quota,
 }

@@ -112,6 +112,8 @@ class RunTests(TestCase):
         for workload in ("backlog", "busy", "turns", "keys", "limited", "raised"):
             self.assertRegex(output, rf"\| timers-{workload} \| [0-9.,]+ \|\n")
         self.assertIn("Writes while all jobs of a key block", output)
+        for workload in ("shared", "newcomer", "quota"):
+            self.assertRegex(output, rf"\| timers-{workload} \| [0-9.,]+ \|\n")
 
     @slow
     async def test_second_snapshot(self) -> None:
