@@ -51,6 +51,7 @@ SMALL_LIMITS = (
     (backlogs, "KEY_PAGE", 2),
     (backlogs, "SCAN_PAGE", 2),
     (backlogs, "LOOKAHEAD_MS", 0),
+    (backlogs, "UNPACKED_MAX", 0),
 )
 
 

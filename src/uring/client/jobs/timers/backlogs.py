@@ -87,6 +87,8 @@ class Backlogs:
         self.by_key: dict[str, Backlog] = {}
         self.is_behind = True
         """Whether the index scan is still catching up, and so may find more due timers."""
+        self.may_pack = False
+        """Whether to trade CPU time for memory, which pays off if timers wait for a long time."""
         self._context = context
         self._runtime = context.runtime
         self._session = session
@@ -141,7 +143,7 @@ class Backlogs:
 
     def rest(self, backlog: Backlog) -> None:
         """Note that ``backlog`` may not be used for a long time."""
-        if len(self.by_key) > UNPACKED_MAX:
+        if self.may_pack and len(self.by_key) > UNPACKED_MAX:
             backlog.pack()
 
     def wake(self) -> None:

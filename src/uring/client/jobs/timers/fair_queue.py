@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from uring.client.jobs.session import JobSession
 from uring.client.jobs.timers.due_queue import Due, DueQueue
 from uring.client.jobs.timers.keyed_queue import KeyedQueue, OnKeyChange
+from uring.client.jobs.timers.limits import Limits
 from uring.client.jobs.timers.unusable_timers import UnusableTimers
 from uring.client.results import Item
 from uring.core.recipes.timers import Keys
@@ -30,7 +31,7 @@ class FairQueue:
         context: Context,
         session: JobSession,
         keys: Keys,
-        per_key: int | None,
+        limits: Limits,
         unusable: UnusableTimers,
         on_news: Callable[[], None],
     ) -> None:
@@ -39,7 +40,8 @@ class FairQueue:
         """When to ask again after there was no timer to take or count, if that is known."""
         self._clock = session.clock
         self._plain = DueQueue(context, keys, unusable, on_news)
-        self._keyed = KeyedQueue(context, session, keys.keyed, unusable, per_key, on_news)
+        self._keyed = KeyedQueue(context, session, keys.keyed, unusable, limits.per_key, on_news)
+        self._keyed.backlogs.may_pack = limits.rate_limit is not None
         self._queues: list[DueQueue | KeyedQueue] = [self._keyed, self._plain]
         self._is_blocked: Callable[[str | None], bool] = lambda key: False
 

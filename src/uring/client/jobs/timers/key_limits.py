@@ -319,7 +319,7 @@ class KeyLimits(Grants):
         """Request as many grants for each changed line as its timers could use."""
         while self._changed_lines and self._places < free:
             line, _ = self._changed_lines.popitem(last=False)
-            most = min(line.depth, free - self._places)
+            most = min(line.depth, free)
             wanted = 0
             for key in list(islice(line, most)):
                 count = self._queue.count_of(key, now, most - wanted)

@@ -73,7 +73,7 @@ class TimerWorker(JobSession):
         if context.reuses_threads:
             in_thread = ReusedThreads(in_thread).run
         self._unusable = UnusableTimers(context, self.clock, name)
-        queue = FairQueue(context, self, keys, limits.per_key, self._unusable, self._note_news)
+        queue = FairQueue(context, self, keys, limits, self._unusable, self._note_news)
         self._selection = Selection(context, name, limits, queue, in_thread)
         self._pause = PauseFollower(context, keys, self._note_news)
         self._shared = WorkerState(
