@@ -35,6 +35,7 @@ class KeyLimits:
         self._claims = defaultdict(list)
         self._written = {}
         self._claimed = set()
+        self._claim_at = {}
 
     def worker_options(self, process):
         def rate_limit(key):
@@ -91,6 +92,7 @@ class KeyLimits:
         self._check_grant(process)
         model = self._workload.model
         run = attempt.run
+        self._check_rate(self._claim_at[run.key, run.token])
         key = run.concurrency_key
         versions = [it.version for it in model.states_since(run.timer, run.token)]
         keys = [it.concurrency_key for it in model.calls[run.timer] if it.version in versions]
@@ -119,7 +121,7 @@ class KeyLimits:
                 if (identity := (claim["lease"], claim["number"])) not in self._claimed:
                     self._claimed.add(identity)
                     self._count_claim(claim)
-                    self._check_rate(claim)
+                    self._claim_at[key, revision] = claim
 
     def _count_claim(self, claim):
         for process in self._world.processes():
@@ -154,6 +156,7 @@ class KeyLimits:
                 self._workload.require(is_running, f"{entry} is claimed before {other}")
 
     def _check_rate(self, claim):
+        """Only claims whose jobs start count, because the others return their grants."""
         if not self.rate or not self._world.faults.active:
             return
         self._workload.count("granted claims")
