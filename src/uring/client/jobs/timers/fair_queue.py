@@ -97,6 +97,11 @@ class FairQueue:
         """Estimate how many timers :meth:`take_from` would return, up to ``most``."""
         return self._plain.count(now, most) if key is None else self._keyed.count_of(key, now, most)
 
+    def round_of(self, key: str) -> int:
+        """Return the round of the key's next timer, even if the queue has moved past it."""
+        backlog = self._keyed.backlogs.by_key.get(key)
+        return 0 if backlog is None else backlog.turn or 0
+
     def first_uncontested(self, keys: Iterable[str], now: int) -> str:
         return self._keyed.first_uncontested(keys, now)
 

@@ -10,10 +10,10 @@ whenever a grant has arrived.  No step takes longer because a line is long.
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
-from collections.abc import Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import suppress
 from functools import partial
-from itertools import islice
+from itertools import islice, takewhile
 from typing import TYPE_CHECKING
 
 from attrs import define, field
@@ -44,6 +44,8 @@ LOOKUPS_MAX = 8
 number of slow lookups that do not count towards the worker's concurrency."""
 REVIEWED_MAX = 500
 """The maximum number of waiting keys whose limits one review looks up again."""
+PASSED_MAX = 32
+"""The maximum number of keys that a key passes when it joins a line."""
 PLACE_SECONDS = 0.5
 """How long a timer counts towards the worker's concurrency while its rate limit is looked up."""
 CAPACITY_SECONDS = 1.0
@@ -62,6 +64,18 @@ class _Line(Requests):
     @property
     def is_empty(self) -> bool:
         return not self.keys and not self.has_unkeyed
+
+    def add(self, key: str, round_of: Callable[[str], int]) -> None:
+        """Add ``key`` at the back, but ahead of keys that belong to a later round.
+
+        Keys in other workers' shares join late, when some keys have had their turn already.
+        """
+        own_round = round_of(key)
+        last = islice(reversed(self.keys), PASSED_MAX)
+        passed = list(takewhile(lambda other: round_of(other) > own_round, last))
+        self.keys[key] = None
+        for other in reversed(passed):
+            self.keys.move_to_end(other)
 
     def __iter__(self) -> Iterator[str | None]:
         if self.has_unkeyed:
@@ -274,7 +288,7 @@ class KeyLimits(Grants):
         if key is None:
             line.has_unkeyed = True
         else:
-            line.keys[key] = None
+            line.add(key, self._queue.round_of)
         self._changed_lines[line] = None
         self._queue.refresh(key)
         if len(self._line_of) <= EXCEPTIONS_MAX:
