@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from attrs import frozen
 
 from bench.cluster import ClusterFailed
+from bench.timers.cancellation import CANCELLATION_WORKLOADS
 from bench.timers.scenarios import FEW_WORKERS, new_set
 from bench.timers.stores import UringStore
 from bench.timers.tenant_worker import Attempt, Options
@@ -336,4 +337,5 @@ TENANT_WORKLOADS: dict[str, Callable[[UringStore, Settings], Figures]] = {
     "timers-shared": shared,
     "timers-newcomer": newcomer,
     "timers-quota": quota,
+    **CANCELLATION_WORKLOADS,
 }

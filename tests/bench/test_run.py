@@ -109,7 +109,16 @@ class RunTests(TestCase):
             "tenants", "--rounds=1", "--seconds=0.2", "--keys=1000"
         )
         self.assertEqual(code, 0, errors)
-        for workload in ("backlog", "busy", "turns", "keys", "limited", "raised"):
+        for workload in (
+            "backlog",
+            "busy",
+            "turns",
+            "keys",
+            "limited",
+            "raised",
+            "cancel",
+            "cancel-key",
+        ):
             self.assertRegex(output, rf"\| timers-{workload} \| [0-9.,]+ \|\n")
         self.assertIn("Writes while all jobs of a key block", output)
         for workload in ("shared", "newcomer", "quota"):
