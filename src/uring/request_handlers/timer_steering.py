@@ -76,10 +76,15 @@ class CancelTimers(ChangingTask, frozen=True):
         now = int(time.time() * 1000)
         store = EngineStore(engine)
         wanted = TimerFilter(chosen.prefix or "", chosen.concurrency_key, chosen.state, now)
-        limit = SCANNED_MAX if chosen.dry_run else PAGE_TIMERS_MAX
-        page = await TimerSearch(store, keys, wanted).page(name_in_cursor(chosen.cursor), limit)
+        search = TimerSearch(store, keys, wanted)
+        after = name_in_cursor(chosen.cursor)
         if chosen.dry_run:
-            count = len(page.timers)
-        else:
-            count = await Cancellation(store, keys, wanted, self.caller, now).cancel(page.timers)
-        return 200, {"count": count, "cursor": cursor_for(page.cursor)}, None
+            timers, cursor = await search.page(after, SCANNED_MAX)
+            return 200, {"count": len(timers), "cursor": cursor_for(cursor)}, None
+        timers, cursor = await search.page(after, PAGE_TIMERS_MAX)
+        # Large records end a scan early.  If all of them match, filling the page has a known cost.
+        while not wanted.depends_on_record and cursor and 0 < len(timers) < PAGE_TIMERS_MAX:
+            more, cursor = await search.page(cursor, PAGE_TIMERS_MAX - len(timers))
+            timers |= more
+        count = await Cancellation(store, keys, wanted, self.caller, now).cancel(timers)
+        return 200, {"count": count, "cursor": cursor_for(cursor)}, None
