@@ -63,10 +63,11 @@ class ContextTests(BeatTestCase):
 
     def sent(self):
         """Start a beat, and return the task and the tenant of each message."""
-        self.start(self.app)
-        self.until(lambda: not self.timers.list())
         with self.app.connection() as connection:
+            # Create the queue first.  If two of beat's threads did, one would replace the other's.
             queue = connection.SimpleQueue(self.app.conf.task_default_queue)
+            self.start(self.app)
+            self.until(lambda: not self.timers.list())
             headers = [queue.get_nowait().headers for _ in range(queue.qsize())]
         return sorted((each["task"], each.get("tenant")) for each in headers)
 
