@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 from sqlalchemy import StaticPool, event, make_url, text
-from sqlalchemy.exc import OperationalError
+from sqlalchemy.exc import DataError, OperationalError
 from sqlalchemy.orm import sessionmaker
 
 from tests.integrations.sqlalchemy.outbox_support import OutboxTestCase
@@ -94,6 +94,14 @@ class PostgresTests(OpenTransactionTests):
             session.execute(EFFECTS)
             self.assertEqual(self.timers.cancel_many(), 1)
             self.assertEqual(self.database.health().problems, [])
+
+    def test_immediate_calls_work_in_a_transaction_that_has_failed(self):
+        self.timers.set(None, "a", after=60)
+        with self.sessions() as session:
+            self.timers.set(session, "b", after=60)
+            self.assertRaises(DataError, session.execute, text("SELECT 1 / 0"))
+            self.assertTrue(self.timers.trigger("a"))
+            self.assertEqual(self.timers.cancel_many(), 1)
 
     def test_setting_of_a_job_does_not_reach_the_next_job(self):
         self.use_pool_of_one()

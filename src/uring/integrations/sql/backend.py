@@ -15,7 +15,7 @@ from urllib.parse import quote_from_bytes, unquote
 from uring.client.jobs.tracing import without_root_spans
 from uring.client.values import key_bytes
 from uring.integrations.sql.bounded_calls import BoundedCalls
-from uring.integrations.sql.database_errors import is_read_only
+from uring.integrations.sql.database_errors import driver_codes, is_read_only
 from uring.integrations.sql.deadlines import deadline, is_closed
 from uring.utils.runtime.threaded import run
 
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 VENDORS = ("postgresql", "sqlite")
+_IN_FAILED_TRANSACTION = "25P02"
 STATEMENT_SECONDS = 10.0
 """The minimum deadline of uring's own statements.  The client's timeout applies if it is longer."""
 DURABLE = {
@@ -87,6 +88,11 @@ class Connection(ABC):
                     with suppress(Exception):
                         self.retire()
                 raise
+
+    def has_failed_before(self, error: Exception) -> bool:
+        """Return whether a statement was refused because of an earlier error in its transaction."""
+        is_refused = _IN_FAILED_TRANSACTION in driver_codes(error)
+        return is_refused or isinstance(error, self.TransactionError)
 
     @property
     def is_open(self) -> bool:

@@ -14,13 +14,11 @@ from uring.client.problems import Problem
 from uring.client.values import Data
 from uring.client.wrappers import core_of
 from uring.integrations.sql.backend import Backend, Connection
-from uring.integrations.sql.database_errors import driver_codes
 from uring.integrations.sql.fence_table import Fences, atomic_while_held, require_held
 from uring.integrations.sql.item_connections import turn_to_connect
 
 GRACE_SECONDS = 5.0
 """How long a transaction can keep waiting for its item's row before that counts as a problem."""
-_IN_FAILED_TRANSACTION = "25P02"
 
 
 class BaseOwnedItem(Generic[Data]):
@@ -128,8 +126,7 @@ def _require_intact(connection: Connection) -> None:
     try:
         connection.execute("SELECT 1")
     except Exception as error:
-        is_refused = _IN_FAILED_TRANSACTION in driver_codes(error)
-        if not is_refused and not isinstance(error, connection.TransactionError):
+        if not connection.has_failed_before(error):
             raise
         raise connection.TransactionError(
             "the item's transaction is marked for rollback, so nothing is committed; to recover "

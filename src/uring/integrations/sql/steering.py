@@ -6,7 +6,8 @@ object from the blocking or asyncio client, and ``access`` is the result of ``ou
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from attrs import frozen
@@ -17,7 +18,7 @@ from uring.client.wrappers import core_of
 from uring.core.recipes.timer_filters import TimerFilter, TimerState
 from uring.core.recipes.timers import Keys, Record
 from uring.errors import DiskFull
-from uring.integrations.sql.backend import unquoted
+from uring.integrations.sql.backend import Connection, unquoted
 from uring.integrations.sql.fence_table import look
 from uring.integrations.sql.outbox import Outbox
 from uring.integrations.sql.outbox_fences import Fence, fence_key
@@ -83,14 +84,17 @@ class BulkCancellation:
             return 0
         names = []
         count = 0
-        for digests in batched(sorted(caller.changed), BATCH_ROWS):
-            for row in read_rows(caller.connection, outbox.backend.prefix, digests):
-                if row.set_name != self.timers.name or not self.selects(unquoted(row.name)):
-                    continue
-                stored, pending = _records(outbox, row)
-                if self._matches(pending):
-                    names.append(unquoted(row.name))
-                    count += not self._matches(stored)
+        rows = []
+        with _unless_failed(caller.connection):
+            for digests in batched(sorted(caller.changed), BATCH_ROWS):
+                rows += read_rows(caller.connection, outbox.backend.prefix, digests)
+        for row in rows:
+            if row.set_name != self.timers.name or not self.selects(unquoted(row.name)):
+                continue
+            stored, pending = _records(outbox, row)
+            if self._matches(pending):
+                names.append(unquoted(row.name))
+                count += not self._matches(stored)
         if names:
             caller.write(self._cancellations(names))
         return count
@@ -119,10 +123,21 @@ def is_known_empty(outbox: Outbox, set_name: str, selects: Callable[[str], bool]
     caller = outbox.caller
     if caller is None or caller.connection.vendor == "sqlite":
         return False
-    if outbox_access(outbox.backend, caller.connection) is not Access.WRITABLE:
-        return False
-    names = read_names(caller.connection, outbox.backend.prefix, set_name)
-    return not any(map(selects, names.values()))
+    with _unless_failed(caller.connection):
+        if outbox_access(outbox.backend, caller.connection) is Access.WRITABLE:
+            names = read_names(caller.connection, outbox.backend.prefix, set_name)
+            return not any(map(selects, names.values()))
+    return False
+
+
+@contextmanager
+def _unless_failed(connection: Connection) -> Iterator[None]:
+    """Skip the rest of the block if the caller's transaction has failed, and cannot commit."""
+    try:
+        yield
+    except Exception as error:
+        if not connection.has_failed_before(error):
+            raise
 
 
 def _records(outbox: Outbox, row: Row) -> tuple[Record | None, Record | None]:
