@@ -152,6 +152,7 @@ class OutboxWorkload(TimerWorkload):
         self.set_database_fault(None)
 
     async def settle(self, process):
+        self.limits.raise_rate()
         await self.until(process, "timers do not finish", self._pending)
         self.model.check_last_calls()
         self.model.check_requests()
