@@ -6,6 +6,7 @@ import time
 from typing import Any
 
 from attrs import asdict
+from msgspec import UNSET, UnsetType
 
 from uring.core.auth.permissions import READ
 from uring.core.engine.interface import Engine
@@ -23,24 +24,27 @@ _PENDING = Summary.missing("pending", _COUNTING)
 
 
 class GetJobs(Arguments, frozen=True):
-    kind: JobKind | None = None
+    kind: JobKind | UnsetType = UNSET
     fresh: bool = False
     """Whether to accept only a pass that began after this request."""
-    since: float | None = None
+    since: float | UnsetType = UNSET
     """To continue a ``fresh`` request that got no summary: the ``asked`` field of its response."""
 
     async def run(self, engine: Engine, passes: JobPasses, is_stale: bool) -> dict[str, Any]:
         if self.kind in ("timers", "assignments"):
             _require_a_set(engine, self.kind)
-        asked = time.time() if self.since is None else self.since
-        if self.fresh or self.since is not None:
-            found = await passes.fresh(is_stale, since=self.since)
+        since = None if self.since is UNSET else self.since
+        asked = time.time() if since is None else since
+        if self.fresh or since is not None:
+            found = await passes.fresh(is_stale, since=since)
         else:
             if not is_stale:
                 await engine.catch_up()
             found = await passes.recent()
         summary = found or _PENDING
-        summary = (summary.only(self.kind) if self.kind else summary).within(_prefixes(engine))
+        summary = (summary if self.kind is UNSET else summary.only(self.kind)).within(
+            _prefixes(engine)
+        )
         left_out = [asdict(each) for each in summary.left_out]
         reply: dict[str, Any] = {"age": summary.age, "asked": asked, "left_out": left_out}
         return reply | dict(summary.jobs)
