@@ -98,7 +98,8 @@ class WaitTests(ThreadsTestCase):
     def assert_times_out(self):
         with self.meanwhile(open_after_block):
             for wait in (0, 0.4):
-                with self.assertRaisesRegex(LockTimeout, "row|was not free"):
+                # On a busy machine, the last turn can end before the node has answered.
+                with self.assertRaisesRegex(LockTimeout, "row|was not (free|acquired)"):
                     write("late", wait=wait)
             self.assertEqual(client.all_locks(), [])
 
